@@ -81,6 +81,7 @@ mod errors;
 mod settings;
 mod state;
 mod system;
+mod telemetry;
 
 // The background task and its connections.
 mod driver;
@@ -130,7 +131,7 @@ pub use fleets::registration::Registration;
 pub use jobs::once::{JobRequest, Once, OnceError, Run, Turn};
 pub use jobs::reports::{JobReport, SlotReport, SlotState};
 pub use jobs::schedule::{Period, Schedule, ScheduleError, slot_time};
-pub use jobs::slot::resolve_slot;
+pub use jobs::slot::{check_slot, resolve_slot};
 #[doc(hidden)]
 pub use jobs::start::Start;
 pub use keys::write::{WriteError, WriteRequest};

@@ -14,10 +14,10 @@
 //! # }
 //! ```
 
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
-use std::sync::mpsc;
+use std::process::{Child, Command, Stdio};
+use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::Duration;
 
@@ -29,21 +29,73 @@ use crate::cluster::client::Client;
 use crate::errors::error::CallError;
 use crate::settings::config::ClientConfig;
 use crate::settings::credentials::Credentials;
+use crate::settings::fixtures::Fixture;
 
 /// Far longer than a start takes on a busy machine.
 const START_TIME: Duration = Duration::from_secs(60);
+const USE_CURRENT: &str = "install a current palisade, or set PALISADE_BIN to its path";
 
 /// A one-node cluster that listens on free ports and keeps its data in a temporary directory.
 ///
 /// The node stops and deletes its data when this value is dropped, or when the test process is killed. The node writes
 /// its errors to the test's stderr. To use a cluster that is already running, see [`TestCluster::attach`].
+///
+/// While this value exists, a client of the cluster that the environment names fails with [`CallError::Config`], so that
+/// a test cannot reach your real cluster.
 #[derive(Debug)]
 pub struct TestCluster {
     /// `None` for an attached cluster.
-    node: Option<Child>,
+    node: Option<Mutex<Node>>,
     credentials: Option<Credentials>,
     url: String,
     endpoints: String,
+    _running: Fixture,
+}
+
+/// The process of `palisade dev --temporary`.
+#[derive(Debug)]
+struct Node {
+    process: Child,
+    lines: mpsc::Receiver<io::Result<String>>,
+}
+
+impl Node {
+    fn start(program: &Path) -> io::Result<Node> {
+        let mut command = Command::new(program);
+        command.args(["dev", "--temporary"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let ((send, lines), mut process) = (mpsc::channel(), command.spawn()?);
+        let mut output = process.stdout.take().into_iter().flat_map(|out| BufReader::new(out).lines());
+        let node = Node { process, lines };
+        thread::Builder::new().spawn(move || output.try_for_each(|line| send.send(line)))?;
+        Ok(node)
+    }
+
+    /// The values of these fields in the next line. They are addresses or words, which JSON does not escape.
+    fn read<const N: usize>(&mut self, names: [&str; N]) -> io::Result<[String; N]> {
+        let values = self.next_line().and_then(|line| {
+            let values = names.map(|name| line.split('"').skip_while(|part| *part != name).nth(2));
+            match values.contains(&None) {
+                true => Err(io::Error::other(format!("unexpected output {line:?}"))),
+                false => Ok(values.map(|value| value.unwrap_or_default().to_owned())),
+            }
+        });
+        // A program that hangs would not notice that its stdin is closed.
+        values.inspect_err(|_| drop(self.process.kill()))
+    }
+
+    fn next_line(&self) -> io::Result<String> {
+        self.lines.recv_timeout(START_TIME).map_err(|error| match error {
+            mpsc::RecvTimeoutError::Timeout => io::ErrorKind::TimedOut.into(),
+            mpsc::RecvTimeoutError::Disconnected => io::Error::other("the node exited before it was ready"),
+        })?
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        // This closes the node's stdin first, which stops it.
+        let _ = self.process.wait();
+    }
 }
 
 impl TestCluster {
@@ -65,28 +117,21 @@ impl TestCluster {
     pub fn start_program(program: impl AsRef<Path>) -> io::Result<TestCluster> {
         let program = program.as_ref();
         let failed = |error: io::Error| {
-            let hint = "install a current palisade, or set PALISADE_BIN to its path";
             let text = format!("cannot start `{} dev --temporary`: {error}", program.display());
-            io::Error::new(error.kind(), text.hint(hint))
+            io::Error::new(error.kind(), text.hint(USE_CURRENT))
         };
-        let mut command = Command::new(program);
-        command.args(["dev", "--temporary"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut node = command.spawn().map_err(failed)?;
-        let mut cluster = TestCluster::attach("");
-        let ready = cluster.await_ready(node.stdout.take());
-        if ready.is_err() {
-            // A program that hangs would not notice that its stdin is closed.
-            let _ = node.kill();
-        }
-        cluster.node = Some(node);
-        ready.map(|()| cluster).map_err(failed)
+        let mut node = Node::start(program).map_err(failed)?;
+        let [url, endpoints] = node.read(["url", "endpoints"]).map_err(failed)?;
+        Ok(TestCluster { node: Some(Mutex::new(node)), url, ..TestCluster::attach(endpoints) })
     }
 
     /// Uses a running cluster, which this value never stops or clears. Use it where the `palisade` binary cannot run.
     ///
     /// `endpoints` is a comma-separated list of `HOST:PORT`. This call does not connect.
     pub fn attach(endpoints: impl Into<String>) -> TestCluster {
-        TestCluster { node: None, credentials: None, url: String::new(), endpoints: endpoints.into() }
+        let endpoints: String = endpoints.into();
+        let _running = Fixture::begin(&endpoints);
+        TestCluster { node: None, credentials: None, url: String::new(), endpoints, _running }
     }
 
     /// Sets the credentials for an attached cluster. [`TestCluster::revoke`] needs the `operate` permission.
@@ -117,19 +162,32 @@ impl TestCluster {
         })
     }
 
-    fn await_ready(&mut self, stdout: Option<ChildStdout>) -> io::Result<()> {
-        let (send, first_line) = mpsc::channel();
-        thread::Builder::new()
-            .spawn(move || send.send(stdout.and_then(|out| BufReader::new(out).lines().next())))?;
-        let line = first_line.recv_timeout(START_TIME).map_err(|_| io::ErrorKind::TimedOut)?;
-        let line = line.ok_or_else(|| io::Error::other("the node exited before it was ready"))??;
-        // The values are addresses, which JSON does not escape.
-        let field = |name: &str| {
-            let value = line.split('"').skip_while(|part| *part != name).nth(2);
-            value.map(str::to_owned).ok_or_else(|| io::Error::other(format!("unexpected output {line:?}")))
-        };
-        (self.url, self.endpoints) = (field("url")?, field("endpoints")?);
-        Ok(())
+    /// Stops the node, so that clients meet an outage, and blocks until the node has stopped.
+    ///
+    /// # Errors
+    /// Fails for an attached cluster, and if the `palisade` binary is too old.
+    pub fn interrupt(&self) -> io::Result<()> {
+        self.order("interrupt")
+    }
+
+    /// Starts an interrupted node again, with its data and addresses, and blocks until the node is ready.
+    ///
+    /// # Errors
+    /// Fails for the same reasons as [`TestCluster::interrupt`].
+    pub fn resume(&self) -> io::Result<()> {
+        self.order("resume")
+    }
+
+    fn order(&self, order: &str) -> io::Result<()> {
+        let node = self
+            .node
+            .as_ref()
+            .ok_or_else(|| io::Error::other(format!("cannot {order} an attached cluster")))?;
+        let mut node = node.lock().unwrap_or_else(PoisonError::into_inner);
+        let sent = node.process.stdin.iter_mut().try_for_each(|stdin| writeln!(stdin, "{order}"));
+        sent.and_then(|()| node.read(["state"])).map(drop).map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot {order} the cluster: {error}").hint(USE_CURRENT))
+        })
     }
 
     /// Returns a configuration for an async or blocking client of this cluster. The configuration ignores
@@ -147,13 +205,6 @@ impl TestCluster {
     /// Returns the URL of the node's HTTP API. The URL of an attached cluster is unknown, and empty.
     pub fn url(&self) -> &str {
         &self.url
-    }
-}
-
-impl Drop for TestCluster {
-    fn drop(&mut self) {
-        // This closes the node's stdin first, which stops it.
-        let _ = self.node.as_mut().map(Child::wait);
     }
 }
 

@@ -83,9 +83,14 @@ impl WatchRequest {
         let task =
             if purpose == Purpose::Common && !is_forked { shared.watches.get_or(spawn) } else { spawn() };
         let (id, (queue, reader)) = (WatchId(IDS.fetch_add(1, Ordering::Relaxed)), queue::new());
-        let watch = NewWatch { id, shard: self.shard, selector: self.selector.clone(), from, floor, queue };
-        // If the task is gone, the dropped queue tells the reader.
-        let _ = task.send(Order::Add(watch));
+        if let Err(why) = shared.check_fixtures() {
+            queue.fail(WatchError::Config(why));
+        } else {
+            let watch =
+                NewWatch { id, shard: self.shard, selector: self.selector.clone(), from, floor, queue };
+            // If the task is gone, the dropped queue tells the reader.
+            let _ = task.send(Order::Add(watch));
+        }
         Subscription { id, task, queue: reader }
     }
 }

@@ -139,7 +139,7 @@ fn calls_and_their_timeouts_need_no_timer_of_the_runtime() {
         let session = client(&config.endpoints[0]).session().open().await.unwrap();
         let guard = keep_busy(&session).await;
         let hasty = session.advisory(HELD).wait(Duration::from_millis(1)).acquire().await;
-        assert_eq!(hasty.unwrap_err(), AcquireError::TimedOut);
+        assert!(matches!(hasty, Err(AcquireError::TimedOut { .. })), "{hasty:?}");
         session.shut_down(Duration::from_millis(1)).await.unwrap_err();
         drop(guard);
         assert_eq!(tokio::join!(session.shut_down(PATIENCE), session.shut_down(PATIENCE)), (Ok(()), Ok(())));

@@ -74,7 +74,7 @@ async fn a_set_whose_time_runs_out_or_that_is_dropped_releases_what_it_had() {
     let session = session(&server).await;
     let error = session.set().advisory(HELD).advisory("a").wait(Duration::from_millis(80)).acquire().await;
     match error.unwrap_err() {
-        SetError::Acquire { key, error: AcquireError::TimedOut } => assert_eq!(key, HELD),
+        SetError::Acquire { key, error: AcquireError::TimedOut { .. } } => assert_eq!(key, HELD),
         other => panic!("{other:?}"),
     }
     let (key, ticket, _) = next_acquire(&mut server).await;

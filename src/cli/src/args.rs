@@ -29,6 +29,8 @@ pub(crate) use when::{When, when};
 
 /// The port below those of the nodes that clients ask by default.
 pub(crate) const DEFAULT_PORT: u16 = 7400;
+/// The nodes of `palisade dev`.
+pub(crate) const DEFAULT_ENDPOINTS: &str = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403";
 
 /// The options that every command accepts.
 #[derive(Args, Debug, Clone)]
@@ -41,9 +43,12 @@ pub(crate) struct Global {
         env = "PALISADE_ENDPOINTS",
         value_name = "LIST",
         value_delimiter = ',',
-        default_value = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"
+        default_value = DEFAULT_ENDPOINTS
     )]
     pub(crate) endpoints: Vec<String>,
+    /// Whether `endpoints` comes from the flag or the variable.
+    #[arg(skip)]
+    pub(crate) endpoints_given: bool,
     /// Print JSON, one object per line.
     #[arg(long, global = true, env = "PALISADE_JSON", value_parser = clap::builder::BoolishValueParser::new(), action = clap::ArgAction::SetTrue)]
     pub(crate) json: bool,

@@ -107,6 +107,9 @@ pub(crate) fn settings(global: &Global) -> Result<ClientConfig, Failure> {
 }
 
 fn config(global: &Global, named_by: &str) -> Result<ClientConfig, Failure> {
+    if !global.endpoints_given {
+        ClientConfig::check_default().map_err(Failure::usage)?;
+    }
     let mut config = unpinned(&global.endpoints);
     config.standbys = wants_standbys()?;
     match variable(named_by).filter(|id| !id.trim().is_empty()) {

@@ -208,3 +208,29 @@ fn in_the_image_an_error_gives_the_next_step_for_a_container() {
         assert_eq!((end.code, end.stderr.matches("hint: ").count()), (Some(78), 1));
     }
 }
+
+#[test]
+fn the_development_cluster_is_the_default_only_without_any_address() {
+    let _one = one_cluster();
+    let Some(network) = Network::make() else { return };
+    let dir = tempfile::tempdir().expect("a directory for temporary files");
+    let mut dev = Process::start(&mut network.nodes.runs(palisade().args(["dev", "--dir"]).arg(dir.path())));
+    dev.line();
+    let url_under_lock = |variables: &[(&str, &str)]| {
+        let mut lock = palisade();
+        lock.args(["lock", "--advisory", "k", "--", "sh", "-c", "echo \"${PALISADE_URL-none}\""]);
+        finish(&mut network.nodes.runs(lock.envs(variables.iter().copied())))
+    };
+    let (url, endpoints) = (("PALISADE_URL", "http://127.0.0.1:1"), ("PALISADE_ENDPOINTS", "127.0.0.1:7401"));
+    let refused = url_under_lock(&[url]);
+    assert_eq!((refused.code, &*refused.stdout), (Some(64), ""));
+    has(&refused.stderr, "needs PALISADE_ENDPOINTS");
+    assert_eq!(url_under_lock(&[url, endpoints]).stdout.trim(), url.1);
+    assert_eq!(url_under_lock(&[endpoints]).stdout.trim(), "none");
+    // The command's libraries would otherwise see only the endpoints.
+    for variables in [&[][..], &[("PALISADE_URL", "")]] {
+        has(&url_under_lock(variables).stdout, "http://127.0.0.1:7701,");
+    }
+    dev.signal(Signal::TERM);
+    dev.wait();
+}

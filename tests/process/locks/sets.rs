@@ -84,7 +84,9 @@ fn a_set_that_is_given_up_midway_leaves_no_key_held_or_awaited() {
     assert!(matches!(&held, SetError::Acquire { key, error: AcquireError::Held { .. } } if key == KEYS[3]));
     until("what was granted is free", || idle(KEYS[3]).then_some(()));
     let late = request().wait(Duration::from_millis(50)).acquire().expect_err("one is held");
-    assert!(matches!(&late, SetError::Acquire { key, error: AcquireError::TimedOut } if key == KEYS[3]));
+    assert!(
+        matches!(&late, SetError::Acquire { key, error: AcquireError::TimedOut { holder: Some(_) } } if key == KEYS[3])
+    );
     until("what was granted is free", || idle(KEYS[3]).then_some(()));
     guard.release().expect("released");
     let set = request().acquire().expect("all are free");

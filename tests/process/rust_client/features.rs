@@ -49,7 +49,7 @@ async fn force(client: &Client, fence: &Fence) {
 }
 
 /// Waits until the key has so many holders and waiters.
-async fn until_key_is(client: &Client, key: &str, wanted: (u32, u32)) {
+pub(super) async fn until_key_is(client: &Client, key: &str, wanted: (u32, u32)) {
     loop {
         let seen = client.describe(key).await.unwrap().value;
         if (seen.holding, seen.waiting) == wanted {
@@ -368,7 +368,8 @@ fn a_free_key_is_granted_although_the_timeout_ends_before_the_request_is_sent() 
     for key in (0..16).map(|key| key.to_string()) {
         assert!(!client.is_locked(&key).unwrap());
         let _held = first.advisory(&key).wait(briefly).acquire().unwrap();
-        assert_eq!(second.advisory(&key).wait(briefly).acquire().unwrap_err(), AcquireError::TimedOut);
+        let late = second.advisory(&key).wait(briefly).acquire();
+        assert!(matches!(late, Err(AcquireError::TimedOut { holder: Some(_) })), "{late:?}");
     }
 }
 

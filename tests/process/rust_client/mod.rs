@@ -8,4 +8,5 @@ mod interruptions;
 mod members;
 mod registrations;
 mod services;
+mod telemetry;
 mod watches;

@@ -50,7 +50,7 @@ fn callers_that_queue_in_the_client_keep_their_order_hear_of_the_holder_and_time
         }
         assert_eq!(client.describe("k").await.unwrap().value.waiting, 2);
         let hasty = session.advisory("k").wait(Duration::from_millis(5)).acquire().await;
-        assert_eq!(hasty.unwrap_err(), AcquireError::TimedOut);
+        assert!(matches!(hasty, Err(AcquireError::TimedOut { .. })), "{hasty:?}");
         drop(held);
         callers.join_all().await;
         assert_eq!(*order.lock().unwrap(), Vec::from_iter(0..20));
@@ -130,7 +130,7 @@ fn a_longest_hold_does_not_free_a_lock_with_quarantine_under_its_work() {
             session.advisory("k").quarantine().max_hold(Duration::from_millis(1)).acquire().await.unwrap();
         assert_eq!(guard.lost().await, LostReason::MaxHold);
         let rival = client.advisory("k").wait(Duration::from_millis(20)).acquire().await;
-        assert_eq!(rival.unwrap_err(), AcquireError::TimedOut);
+        assert!(matches!(rival, Err(AcquireError::TimedOut { .. })), "{rival:?}");
         assert!(guard.release().await.unwrap_err().to_string().starts_with("the lock is lost"));
         drop(client.advisory("k").acquire().await.unwrap());
     });

@@ -288,7 +288,9 @@ impl Driver {
             ClaimResult::TimedOut if self.claims.get(&claim).is_some_and(|entry| !entry.was_answered) => {
                 End::Unanswered
             }
-            ClaimResult::TimedOut | ClaimResult::Cancelled => End::failed(AcquireError::TimedOut),
+            ClaimResult::TimedOut | ClaimResult::Cancelled => {
+                End::failed(AcquireError::TimedOut { holder: None })
+            }
             ClaimResult::Refused(refusal) => {
                 End::failed(self.refused(refusal, self.claims.get(&claim).map(|entry| entry.queue.session)))
             }

@@ -199,7 +199,11 @@ impl Driver {
             let is_held = ahead.is_some_and(|(_, holder)| {
                 self.router.leaders().any(|(shard, _)| shard == holder.session.shard)
             });
-            reporter.end(if is_held { End::failed(AcquireError::TimedOut) } else { End::Unanswered });
+            reporter.end(if is_held {
+                End::failed(AcquireError::TimedOut { holder: None })
+            } else {
+                End::Unanswered
+            });
         }
         let mut has_sent = false;
         while let Some(Parked { queue, mut spec, reporter, deadline }) = self.queues.next_to_send() {

@@ -385,7 +385,7 @@ impl ReportError {
 ///
 /// match session.advisory("reindex").wait(std::time::Duration::from_secs(5)).acquire().await {
 ///     Ok(guard) => guard.release().await?,
-///     Err(AcquireError::TimedOut) => println!("still busy after 5 s"),
+///     Err(AcquireError::TimedOut { holder }) => println!("still held after 5 s, by {holder:?}"),
 ///     Err(error) => return Err(error.into()),
 /// }
 /// # Ok(())
@@ -402,8 +402,11 @@ pub enum AcquireError {
         waiting: u32,
     },
     /// The wait timed out. This is reported only after the request is withdrawn, so no grant can follow. A retry may
-    /// succeed. To learn who held the key, use [`on_queued`](crate::FencedRequest::on_queued).
-    TimedOut,
+    /// succeed.
+    TimedOut {
+        /// The holder that the cluster has named last during the wait, if it has named any.
+        holder: Option<Box<HolderInfo>>,
+    },
     /// An operator revoked the grant before it reached this client. The grant used up an epoch, but nothing is held. A
     /// retry may succeed.
     Taken,
@@ -414,7 +417,8 @@ pub enum AcquireError {
 
 explain!(AcquireError {
     Self::Held { holder, .. } => format!("held{}", Holder(holder.as_deref())),
-    Self::TimedOut => "timed out waiting for the lock",
+    Self::TimedOut { holder: None } => "timed out waiting for the lock",
+    Self::TimedOut { holder } => format!("timed out waiting for the lock, which was held{}", Holder(holder.as_deref())),
     Self::Taken => "an operator revoked the lock before the grant arrived".hint("run `palisade acts` to see why"),
     Self::Call(error) => error,
 });
@@ -442,7 +446,7 @@ impl AcquireError {
     /// Returns `true` if the same request can never succeed in the same session. Check this in a retry loop.
     pub fn is_final(&self) -> bool {
         match self {
-            AcquireError::Held { .. } | AcquireError::TimedOut | AcquireError::Taken => false,
+            AcquireError::Held { .. } | AcquireError::TimedOut { .. } | AcquireError::Taken => false,
             AcquireError::Call(e) => e.is_final(),
         }
     }

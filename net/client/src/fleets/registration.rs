@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use palisade_client_core::WriteSpec;
-use palisade_types::{ClusterIdentity, Key, Refusal, SessionId, Value};
+use palisade_types::{ClusterIdentity, Happened, Key, Refusal, Selector, SessionId, Value};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::successor::{is_permanent, successor};
@@ -19,6 +19,7 @@ use crate::sessions::session::{Session, SessionBuilder};
 use crate::sessions::shared::Shared;
 use crate::state::command::Answer;
 use crate::system::random::random;
+use crate::watch::{Watch, WatchItem, WatchRequest};
 
 impl Client {
     /// Publishes an ephemeral key, such as a service's address, and keeps the key there until you release it.
@@ -152,6 +153,28 @@ async fn outcome(
     }
 }
 
+/// Returns when the watched key is absent, and never without a watch or after its failure.
+async fn vacancy(watch: &mut Option<Watch>) {
+    let mut is_listed = false;
+    while let Some(watch) = watch
+        && let Ok(item) = watch.next().await
+    {
+        match item {
+            WatchItem::Listing(_) => is_listed = false,
+            WatchItem::Row(event) => is_listed |= event.what.is_of_value() && !event.is_lasting(),
+            WatchItem::Listed { .. } if !is_listed => return,
+            WatchItem::Change { event, .. }
+                if matches!(event.what, Happened::Deleted | Happened::Vanished { .. })
+                    && !event.is_lasting() =>
+            {
+                return;
+            }
+            _ => {}
+        }
+    }
+    std::future::pending().await
+}
+
 /// The task behind a registration. It makes one put at a time, so that none overtakes another.
 struct Entry {
     builder: SessionBuilder,
@@ -208,6 +231,8 @@ impl Entry {
     ) -> LostReason {
         let (shared, key) = (Arc::clone(&self.builder.shared), self.key.clone());
         let (mut session, mut retry_in, mut has_warned) = (state.borrow().session.clone(), None, false);
+        // It exists while another client has the key.
+        let mut watch = None;
         loop {
             let (mut callers, is_away) = (Vec::new(), state.borrow().is_away);
             let missing = tokio::select! {
@@ -223,6 +248,7 @@ impl Entry {
                     callers.push(update);
                     None
                 }
+                () = vacancy(&mut watch) => None,
                 () = shared.runtime.sleep(retry_in.unwrap_or_default()), if retry_in.is_some() => None,
             };
             if let Some(reason) = missing.filter(|_| !is_away) {
@@ -238,6 +264,10 @@ impl Entry {
             }
             .await;
             callers.into_iter().for_each(|(_, reply)| _ = reply.send(result.clone()));
+            let is_taken = matches!(result, Err(CallError::Refused(Refusal::OwnedByOther { .. })));
+            // Its listing shows a deletion that has come since the refusal.
+            let start = || WatchRequest::new(shared.clone(), None, Selector::Key(key.clone())).start();
+            watch = is_taken.then(|| watch.take().unwrap_or_else(start));
             retry_in = match result {
                 Ok(()) => {
                     if state

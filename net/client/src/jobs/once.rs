@@ -26,6 +26,7 @@ use crate::sessions::source::Source;
 use crate::state::command::{ClaimSpec, Command, RunResult, time_of, wait_of};
 use crate::system::clock;
 use crate::takeover::fence_at::FenceAt;
+use crate::telemetry::{self, Kind};
 
 const WAIT: Duration = Duration::from_secs(3600);
 const TRIES: u16 = 2;
@@ -204,7 +205,21 @@ impl JobRequest {
     /// immediately if the cluster is at capacity or the job [is paused](AcquireError::is_paused). Also fails for the
     /// same reasons as [`crate::FencedRequest::acquire`].
     pub async fn begin(self) -> Result<Turn<Run>, AcquireError> {
-        let JobRequest(mut request, mut slot) = self;
+        let JobRequest(mut request, slot) = self;
+        request.observed = telemetry::Wait::begin(Kind::Job, &request.key, false);
+        let mut turn = JobRequest::await_turn(&mut request, slot).await;
+        request.end_wait(match &mut turn {
+            Ok(Turn::Run(run)) => Ok(Some(&mut run.guard)),
+            Ok(Turn::Over(_)) => Ok(None),
+            Err(error) => Err(error),
+        });
+        match turn? {
+            Turn::Run(run) => Ok(Turn::Run(run.taken_over(&request.fence_at).await?)),
+            over => Ok(over),
+        }
+    }
+
+    async fn await_turn(request: &mut Request, mut slot: Slot) -> Result<Turn<Run>, AcquireError> {
         check_max_hold(request.max_hold)?;
         request.fence_at.iter().try_for_each(FenceAt::check)?;
         let no_tries =
@@ -240,8 +255,7 @@ impl JobRequest {
                 Claimed::Granted(mut guard) => {
                     guard.limit_hold(request.max_hold);
                     schedule.iter().for_each(|it| updates::announce(source.shared(), &spec.key, it));
-                    let run = Run { guard, slot: spec.slot, may_repeat: most.get() > 1 };
-                    return Ok(Turn::Run(run.taken_over(&request.fence_at).await?));
+                    return Ok(Turn::Run(Run { guard, slot: spec.slot, may_repeat: most.get() > 1 }));
                 }
                 Claimed::SlotOver(last) => *last,
             };

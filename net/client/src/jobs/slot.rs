@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use palisade_types::Explain;
+use palisade_types::{Diagnostic, Explain};
 
 use crate::jobs::schedule::{Period, ScheduleError};
 
@@ -29,27 +29,32 @@ pub fn resolve_slot(given: &str, time: SystemTime) -> Result<String, ScheduleErr
     if let Some((_, period)) = PERIODS.iter().find(|(word, _)| *word == given) {
         return period.slot_at(time);
     }
+    check_slot(given).map_err(ScheduleError::Slot)?;
+    Ok(given.to_owned())
+}
+
+/// Refuses a name that was probably meant to change. The proxy calls this for all other libraries.
+#[doc(hidden)]
+pub fn check_slot(given: &str) -> Result<(), Diagnostic> {
     if given.trim().is_empty() {
-        return Err(ScheduleError::Slot(
-            "the slot is empty"
-                .hint("give day, hour, week or a name. If you passed a variable, check that it is set"),
-        ));
+        return Err("the slot is empty"
+            .hint("give day, hour, week or a name. If you passed a variable, check that it is set"));
     }
     let advice = if given.contains(['%', '$', '`']) {
         "the value was not expanded. Use day, hour or week, or start the program through `sh -c`"
     } else if UNFILLED.iter().any(|mark| given.contains(mark)) || NOTHING.contains(&given.trim()) {
         "the value looks like an unfilled template. Check the program that builds it"
     } else if looks_like_a_schedule(given) {
-        "pass a schedule to --schedule, or in Rust to `Schedule::local`"
+        "pass a schedule to the option `schedule`, such as --schedule of the command"
+    } else if PERIODS.iter().any(|(word, _)| *word == given) {
+        "the HTTP API does not know your calendar. Send the current period, such as a date"
     } else if looks_like_a_period(given) {
         "the supported periods are day, hour and week. For other periods, pass a schedule such as '0 4 1 * *' \
-         to --schedule, or in Rust to `Schedule::local`"
+         to the option `schedule`, such as --schedule of the command"
     } else {
-        return Ok(given.to_owned());
+        return Ok(());
     };
-    Err(ScheduleError::Slot(
-        format!("the slot {given:?} would run the job once and never again").hint(advice),
-    ))
+    Err(format!("the slot {given:?} would run the job once and never again").hint(advice))
 }
 
 /// A line of cron, a calendar event of systemd such as `*-*-* 04:00`, or an interval of another scheduler.

@@ -28,11 +28,21 @@ pub(crate) struct Claim {
     pub(crate) report: Arc<Report>,
     /// It is over, or the driver has been told to release it.
     pub(crate) is_settled: bool,
+    /// Its report has the span of its hold.
+    pub(crate) is_traced: bool,
 }
 
 impl Claim {
+    fn end_hold(&mut self) {
+        if std::mem::take(&mut self.is_traced) {
+            self.report
+                .end_hold(self.handle.lease.remaining().is_zero() && self.handle.lease.signal().is_none());
+        }
+    }
+
     /// It keeps its handle to the end: the last handle of a session closes it.
     async fn release_within(mut self, time: Duration) -> Result<(), CallError> {
+        self.end_hold();
         let (shared, began) = (&self.handle.shared, clock::now());
         let signal = self.handle.lease.signal();
         let had_lease =
@@ -64,6 +74,7 @@ pub(crate) fn unless_signalled(
 
 impl Drop for Claim {
     fn drop(&mut self) {
+        self.end_hold();
         if !self.is_settled {
             if IS_INTERRUPTING.get() {
                 self.report.interrupt();

@@ -18,6 +18,7 @@ use crate::state::claim::{End, Progress, Report, Reporter};
 use crate::state::command::{ClaimSpec, Command, time_of, wait_of};
 use crate::system::clock;
 use crate::takeover::fence_at::FenceAt;
+use crate::telemetry::{self, Kind};
 
 /// The state of a waiting request, as passed to [`FencedRequest::on_queued`]. Use it to tell a user why the program
 /// waits.
@@ -53,6 +54,8 @@ pub(crate) struct Request {
     /// Of a step: the ID of its reservation.
     reservation: Option<Name>,
     pub(crate) fence_at: Vec<FenceAt>,
+    /// From the call until its outcome, if somebody observes waits.
+    pub(crate) observed: Option<Box<telemetry::Wait>>,
 }
 
 impl std::fmt::Debug for Request {
@@ -85,6 +88,7 @@ impl Request {
             place: None,
             reservation: None,
             fence_at: Vec::new(),
+            observed: None,
         }
     }
 
@@ -108,7 +112,10 @@ impl Request {
         let spec = self.spec()?;
         check_max_hold(self.max_hold)?;
         self.fence_at.iter().try_for_each(FenceAt::check)?;
-        let claimed = match self.place.take() {
+        if self.class != Class::Election {
+            self.observed = telemetry::Wait::begin(Kind::Lock, &self.key, self.place.is_some());
+        }
+        let mut claimed = match self.place.take() {
             _ if let Some(id) = self.reservation.take() => {
                 Box::pin(self.claim(ClaimSpec::Step(spec, id))).await
             }
@@ -119,6 +126,7 @@ impl Request {
                 Box::pin(place.compare_during(self.claim(spec), &shared, key)).await
             }
         };
+        self.end_wait(claimed.as_mut().map(Claimed::guard).map_err(|error| &*error));
         match claimed? {
             Claimed::Granted(mut guard) => {
                 guard.limit_hold(self.max_hold);
@@ -129,6 +137,19 @@ impl Request {
                 Ok(guard)
             }
             Claimed::SlotOver(_) => Err(bad("the node sent a job reply to a lock request".to_owned()).into()),
+        }
+    }
+
+    /// Records the outcome of the wait, and begins the hold of a grant. A job whose slot is over has no guard.
+    pub(crate) fn end_wait(&mut self, outcome: Result<Option<&mut Guard>, &AcquireError>) {
+        let Some(wait) = self.observed.take() else { return };
+        match outcome {
+            Ok(Some(guard)) => {
+                guard.claim.report.begin_hold(wait.granted(guard.fence()));
+                guard.claim.is_traced = true;
+            }
+            Ok(None) => wait.done(),
+            Err(error) => wait.failed(error),
         }
     }
 
@@ -170,12 +191,15 @@ impl Request {
         let (deadline, mut is_late) =
             (matches!(spec.wait(), Wait::Millis(_)).then(|| clock::now() + time_of(spec.wait())), false);
         let mut claim = self.send(handle, spec.clone(), is_late)?;
+        let mut last_holder = None;
         let end = loop {
             match claim.report.progress().await {
                 Progress::Queued { place, holder } => {
+                    self.observed.iter_mut().for_each(|wait| wait.meet(&holder));
                     if let Some(tell) = &mut self.on_queued {
-                        tell(Queued { place, holder: *holder });
+                        tell(Queued { place, holder: (*holder).clone() });
                     }
+                    last_holder = Some(holder);
                 }
                 Progress::Granted((fence, signature), note) => {
                     let shown = (fence.in_cluster(claim.handle.cluster()), signature);
@@ -207,12 +231,13 @@ impl Request {
         match end {
             End::SlotOver(run) => Ok(Claimed::SlotOver(run)),
             End::Failed(error) => Err(match *error {
-                AcquireError::Held { .. } if is_late => AcquireError::TimedOut,
+                AcquireError::Held { holder, .. } if is_late => AcquireError::TimedOut { holder },
+                AcquireError::TimedOut { .. } => AcquireError::TimedOut { holder: last_holder },
                 error => explain(error, &claim.handle),
             }),
             // Work that caught this error before the signal could end half done, and would count as a success.
             End::Closing => Err(CallError::SessionLost(claim.handle.lost().await).into()),
-            End::Released | End::Unanswered => Err(AcquireError::TimedOut),
+            End::Released | End::Unanswered => Err(AcquireError::TimedOut { holder: last_holder }),
             End::Stopped => Err(CallError::Stopped.into()),
         }
     }
@@ -223,7 +248,7 @@ impl Request {
         let report = Arc::new(Report::new(Caller::current(self.has_closure), session, self.delays_signal));
         let reporter = Reporter::of(report.clone());
         handle.shared.send(Command::Acquire { session, spec, is_late, reporter })?;
-        Ok(Claim { handle, report, is_settled: false })
+        Ok(Claim { handle, report, is_settled: false, is_traced: false })
     }
 }
 
@@ -242,6 +267,12 @@ fn explain(error: AcquireError, handle: &Handle) -> AcquireError {
 pub(crate) enum Claimed {
     Granted(Guard),
     SlotOver(Box<SlotRun>),
+}
+
+impl Claimed {
+    fn guard(&mut self) -> Option<&mut Guard> {
+        if let Claimed::Granted(guard) = self { Some(guard) } else { None }
+    }
 }
 
 /// Refuses a maximum hold time in which no work could be done.
@@ -383,7 +414,9 @@ macro_rules! request_methods {
             pub async fn try_acquire(self) -> Result<Option<Guard>, CallError> {
                 match self.no_wait().acquire().await {
                     Ok(guard) => Ok(Some(guard)),
-                    Err(AcquireError::Held { .. } | AcquireError::TimedOut | AcquireError::Taken) => Ok(None),
+                    Err(AcquireError::Held { .. } | AcquireError::TimedOut { .. } | AcquireError::Taken) => {
+                        Ok(None)
+                    }
                     Err(AcquireError::Call(e)) => Err(e),
                 }
             }

@@ -51,7 +51,7 @@ impl Place {
             claimed = claim => claimed,
         };
         // If there was no pool, another caller may have created it just before this claim arrived.
-        if let (Some(place), Ok(_) | Err(AcquireError::Held { .. } | AcquireError::TimedOut)) =
+        if let (Some(place), Ok(_) | Err(AcquireError::Held { .. } | AcquireError::TimedOut { .. })) =
             (uncompared, &claimed)
             && let Some(Some(has)) = shared.runtime.timeout(SIZE_WAIT, size_of_pool(shared, &key)).await
         {

@@ -339,8 +339,8 @@ impl SetRequest {
                     claims.extend(guard.report().id.get().copied());
                     set.guards.push(guard);
                 }
-                Err(AcquireError::Held { .. }) if late => {
-                    return Err(SetError::Acquire { key, error: AcquireError::TimedOut });
+                Err(AcquireError::Held { holder, .. }) if late => {
+                    return Err(SetError::Acquire { key, error: AcquireError::TimedOut { holder } });
                 }
                 Err(error) => return Err(SetError::Acquire { key, error }),
             }

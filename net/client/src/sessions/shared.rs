@@ -7,13 +7,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use palisade_client_core::SideLinks;
-use palisade_types::{Name, Time};
+use palisade_types::{Diagnostic, Name, Time};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::driver::Driver;
 use crate::errors::error::{CallError, ConnectError};
 use crate::settings::config::ClientConfig;
+use crate::settings::fixtures;
 use crate::state::command::{Answer, ClientSignal, Command, Tag, Work};
 use crate::system::clock;
 use crate::system::loan;
@@ -28,6 +29,8 @@ pub(crate) struct Shared {
     commands: mpsc::UnboundedSender<Command>,
     tags: AtomicU64,
     pub(crate) given: ClientConfig,
+    /// Its endpoints are those of the environment.
+    is_ambient: bool,
     pub(crate) diagnosis: Diagnosis,
     /// For connections of their own.
     pub(crate) side_links: SideLinks,
@@ -64,6 +67,7 @@ impl Shared {
         Ok(Arc::new(Shared {
             commands,
             tags: AtomicU64::new(1),
+            is_ambient: fixtures::is_ambient(&given.endpoints),
             given,
             diagnosis,
             side_links,
@@ -84,7 +88,15 @@ impl Shared {
         if self.runtime.was_missing() {
             return Err(CallError::Stopped);
         }
+        if matches!(command, Command::Open { .. } | Command::Acquire { .. } | Command::Begin(..)) {
+            self.check_fixtures().map_err(CallError::Config)?;
+        }
         self.commands.send(command).map_err(|_| CallError::Stopped)
+    }
+
+    /// Keeps a test away from the cluster of its environment.
+    pub(crate) fn check_fixtures(&self) -> Result<(), Diagnostic> {
+        if self.is_ambient { fixtures::admit(&self.given.endpoints) } else { Ok(()) }
     }
 
     fn begin(&self, work: Work) -> Result<Awaited<'_>, CallError> {

@@ -4,11 +4,13 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use palisade_tls::Token;
+use palisade_types::{Diagnostic, Explain};
 
 use crate::errors::error::ConnectError;
 use crate::settings::config::ClientConfig;
 use crate::settings::credentials::{CredentialFiles, Credentials};
 
+const ENDPOINTS: &str = "PALISADE_ENDPOINTS";
 /// Where `palisade dev` listens.
 const DEFAULT_ENDPOINTS: &str = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403";
 
@@ -18,22 +20,39 @@ impl ClientConfig {
     ///
     /// | Variable | Meaning |
     /// |---|---|
-    /// | `PALISADE_ENDPOINTS` | The nodes. The default is where `palisade dev` listens |
+    /// | `PALISADE_ENDPOINTS` | The nodes. The default is where `palisade dev` listens, unless `PALISADE_URL` is set |
     /// | `PALISADE_CLUSTER_ID` | The [only cluster](ClientConfig::only_cluster) to use |
     /// | `PALISADE_CREDENTIALS` | A [directory](Credentials::from_dir) with files for TLS |
     /// | `PALISADE_AUTHORITIES`, `PALISADE_CERTIFICATE`, `PALISADE_CERTIFICATE_KEY` | Single files, which take precedence |
     /// | `PALISADE_TOKEN_FILE`, or else `PALISADE_TOKEN` | A token |
     ///
     /// # Errors
-    /// Returns [`ConnectError::Config`] if the credentials cannot be loaded.
+    /// Returns [`ConnectError::Config`] if the credentials cannot be loaded, or if only `PALISADE_URL` names a cluster.
     pub fn from_env() -> Result<ClientConfig, ConnectError> {
-        let variable =
-            |name: &str| std::env::var_os(name).filter(|it| !it.to_string_lossy().trim().is_empty());
-        let endpoints = variable("PALISADE_ENDPOINTS").unwrap_or_else(|| DEFAULT_ENDPOINTS.into());
+        if variable(ENDPOINTS).is_none() {
+            ClientConfig::check_default().map_err(ConnectError::Config)?;
+        }
         let files = Some(credential_files(variable)?).filter(|files| *files != CredentialFiles::default());
         let credentials = files.map(Credentials::read).transpose()?;
-        Ok(ClientConfig { credentials, ..ClientConfig::new([endpoints.to_string_lossy()]) })
+        Ok(ClientConfig { credentials, ..ClientConfig::new([endpoints()]) })
     }
+
+    /// Refuses the default endpoints while other programs in this environment use another cluster.
+    #[doc(hidden)]
+    pub fn check_default() -> Result<(), Diagnostic> {
+        let why = "PALISADE_URL is set, but this program needs PALISADE_ENDPOINTS";
+        let hint = "set PALISADE_ENDPOINTS to the nodes of the same cluster, as a list of HOST:PORT";
+        variable("PALISADE_URL").map_or(Ok(()), |_| Err(why.hint(hint)))
+    }
+}
+
+/// The endpoints of a client that is given none.
+pub(crate) fn endpoints() -> String {
+    variable(ENDPOINTS).map_or(DEFAULT_ENDPOINTS.to_owned(), |it| it.to_string_lossy().into_owned())
+}
+
+fn variable(name: &str) -> Option<OsString> {
+    std::env::var_os(name).filter(|it| !it.to_string_lossy().trim().is_empty())
 }
 
 fn credential_files(variable: impl Fn(&str) -> Option<OsString>) -> Result<CredentialFiles, ConnectError> {

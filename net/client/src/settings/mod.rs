@@ -5,4 +5,5 @@ pub(crate) mod choice;
 pub(crate) mod config;
 pub(crate) mod credentials;
 pub(crate) mod environment;
+pub(crate) mod fixtures;
 pub(crate) mod pin;

@@ -15,6 +15,7 @@ use tokio::task::coop::cooperative;
 
 use crate::errors::error::{AcquireError, CallError, LostReason};
 use crate::state::caller::Caller;
+use crate::telemetry::Hold;
 
 thread_local! {
     /// The client is dropping the application's work on this thread.
@@ -76,6 +77,8 @@ struct State {
     owner: Option<Waker>,
     /// Somebody else has waited for a change.
     is_watched: bool,
+    /// It is here so that a loss ends it, even if the work hangs.
+    hold: Option<Box<Hold>>,
 }
 
 impl State {
@@ -122,7 +125,10 @@ impl Report {
         let mut state = self.state();
         change(&mut state);
         let (owner, is_watched) = (state.owner.take(), state.is_watched);
+        let is_lost = state.hold.is_some() && state.lost().is_some_and(|it| it != LostReason::Released);
+        let hold = state.hold.take_if(|_| is_lost);
         drop(state);
+        hold.into_iter().for_each(|hold| hold.end(true));
         owner.into_iter().for_each(Waker::wake);
         if is_watched {
             self.changed.notify_waiters();
@@ -136,6 +142,15 @@ impl Report {
                 state.lost = Some(Box::new(reason));
             }
         });
+    }
+
+    pub(crate) fn begin_hold(&self, hold: Box<Hold>) {
+        self.tell(|state| state.hold = Some(hold));
+    }
+
+    pub(crate) fn end_hold(&self, is_lost: bool) {
+        let hold = self.state().hold.take();
+        hold.into_iter().for_each(|hold| hold.end(is_lost));
     }
 
     /// Notes that the client has dropped the work under this claim, if there was any.

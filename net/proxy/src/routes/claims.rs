@@ -129,7 +129,8 @@ claim_request! {
 
 claim_request! {
     struct Once {
-        /// The name of the slot to run, such as a date.
+        /// The name of the slot to run, such as a date. A name that was probably meant to change, such as `daily` or
+        /// `$DATE`, is rejected.
         slot: Name,
         /// The maximum number of attempts for the slot. The default is 2.
         tries: Option<Whole<1, { u16::MAX as u64 }>>,
@@ -215,6 +216,7 @@ fn once(call: Call, mut request: Once) -> Result<impl Future<Output = Result<Cla
         _ => return Err(Problem::bad_field("zone", "send both `schedule` and `zone`, or neither")),
     };
     let (key, slot) = (request.key.0.clone(), request.slot.0);
+    palisade_client::check_slot(&slot).map_err(|why| Problem::bad_field("slot", why))?;
     let claim = Claim::new(owner, request.key, Wanted::Run { slot: slot.clone(), tries }, request.wait_ms);
     Ok(async move {
         let Some((schedule, zone)) = scheduled else { return claim.send(&call).await };

@@ -151,7 +151,7 @@ async fn take_turn(global: &Global, call: &Call<'_>, signals: &mut Signals) -> R
             let turn = ask(session, args, slot, left(), &queued).await;
             abandoned.set(turn.as_ref().is_err_and(is_expiry).then(|| session.id()));
             has_run.set(matches!(turn, Ok(Turn::Run(_))));
-            if turn.as_ref().is_err_and(|error| *error == AcquireError::TimedOut)
+            if matches!(turn, Err(AcquireError::TimedOut { .. }))
                 && !queued.has_waited()
                 && holder_now(global, client, &args.key).await.is_none()
             {

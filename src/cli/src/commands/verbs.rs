@@ -342,6 +342,7 @@ pub(crate) fn read() -> Result<Cli, clap::Error> {
     let mut cli = Cli::from_arg_matches(&matches).map_err(|e| e.format(&mut tree()))?;
     let endpoints = cli.global.endpoints.iter().flat_map(|text| address::split(text));
     cli.global.endpoints = endpoints.map(str::to_owned).collect();
+    cli.global.endpoints_given = matches.value_source("endpoints") != Some(ValueSource::DefaultValue);
     cli.global.timeout_given = matches.value_source("timeout") != Some(ValueSource::DefaultValue);
     let levels = std::iter::successors(Some(&matches), |level| Some(level.subcommand()?.1));
     let verb = levels.last().unwrap_or(&matches);

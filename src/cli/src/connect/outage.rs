@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use clap::{Args, Command};
 use palisade_types::error_text::unavailable::{split_endpoint, split_shard};
 use palisade_types::shards::all_shards;
 use palisade_types::{CompactSort, Diagnostic, Explain, ShardId};
 
 use super::endpoint_status::{self, Survey, Surveyor};
-use crate::args::Global;
+use crate::args::{DEFAULT_ENDPOINTS, Global};
 use crate::exit::{self, Failure};
 use crate::{connect, container};
 
@@ -23,12 +22,13 @@ pub(crate) fn next_step(global: &Global, survey: &Survey) -> Option<&'static str
         return could_help
             .then_some("to read from one node without a quorum, add --stale. The result can be out of date");
     }
+    let is_default = global.endpoints.join(",") == DEFAULT_ENDPOINTS;
     Some(if survey.shard != ShardId(0) || survey.shards.is_some() {
         "if a shard has moved to other hosts, add those hosts to --endpoints or PALISADE_ENDPOINTS"
-    } else if is_default(global) && container::is_inside() {
+    } else if is_default && container::is_inside() {
         "127.0.0.1 is this container itself. Run the command in a node's container with `docker exec` or \
          `kubectl exec`, or set PALISADE_ENDPOINTS to the nodes' addresses"
-    } else if is_default(global) {
+    } else if is_default {
         "to start a cluster on this machine, run `palisade dev`. To use an existing cluster, set \
          --endpoints or PALISADE_ENDPOINTS"
     } else {
@@ -41,14 +41,6 @@ pub(crate) fn next_step(global: &Global, survey: &Survey) -> Option<&'static str
 fn may_reject_stale(survey: &Survey) -> bool {
     let has_policy = survey.seen.iter().any(|one| one.access.is_some_and(|revision| revision.0 > 0));
     has_policy && survey.answers().all(|status| status.leader.is_none())
-}
-
-/// Whether nobody has said where the cluster is.
-fn is_default(global: &Global) -> bool {
-    let tree = Global::augment_args(Command::new("palisade"));
-    let endpoints = tree.get_arguments().find(|argument| argument.get_id() == "endpoints");
-    let defaults = endpoints.map(clap::Arg::get_default_values).unwrap_or_default();
-    defaults.iter().any(|list| list.to_str() == Some(&global.endpoints.join(",")))
 }
 
 /// A failure; and where there was no usable cluster, what each endpoint says, and what to do.

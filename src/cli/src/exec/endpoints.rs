@@ -14,9 +14,12 @@ use tokio::io::AsyncReadExt;
 use tokio::net::UnixListener;
 
 use super::answers::{self, Answers};
-use crate::args::variable;
+use crate::args::{DEFAULT_ENDPOINTS, variable};
 use crate::exit::{self, Failure};
 
+const ENDPOINTS: &str = "PALISADE_ENDPOINTS";
+const URL: &str = "PALISADE_URL";
+const DEV_URL: &str = "http://127.0.0.1:7701,http://127.0.0.1:7702,http://127.0.0.1:7703";
 /// The socket has the name of the socket for `palisade check`, and this suffix.
 const SUFFIX: &str = "-nodes";
 /// A wrapper that is stopped delays a command for so long.
@@ -37,9 +40,16 @@ impl<'a> EndpointSocket<'a> {
         Ok(EndpointSocket { listener, client, inherited: client.current_endpoints().join(",") })
     }
 
-    /// What the command needs in its environment.
-    pub(crate) fn variable(&self) -> (&'static str, String) {
-        ("PALISADE_ENDPOINTS", self.inherited.clone())
+    /// What the command needs in its environment. A library has no default URL beside the endpoints, so the command
+    /// also gets that URL if the wrapper has reached `palisade dev` without any variable.
+    pub(crate) fn variables(&self) -> Vec<(&'static str, String)> {
+        let is_dev = [ENDPOINTS, URL].into_iter().all(|name| variable(name).is_none())
+            && address::split(&self.inherited)
+                .any(|node| address::split(DEFAULT_ENDPOINTS).any(|it| it == node));
+        [(ENDPOINTS, self.inherited.clone())]
+            .into_iter()
+            .chain(is_dev.then(|| (URL, DEV_URL.to_owned())))
+            .collect()
     }
 
     /// Never waits for a reader, because the answer fits into the empty socket.

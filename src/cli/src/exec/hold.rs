@@ -452,7 +452,7 @@ async fn who_holds(
     why: &AcquireError,
     queued: &LastHolder,
 ) -> String {
-    if !matches!(why, AcquireError::TimedOut | AcquireError::Held { holder: None, .. }) {
+    if !matches!(why, AcquireError::TimedOut { .. } | AcquireError::Held { holder: None, .. }) {
         return String::new();
     }
     // A step is not kept out by its own reservation, which is listed first.
@@ -520,7 +520,9 @@ async fn patient<T>(
             NotHeld::OverLimit(connect::failure(&e))
         }
         AcquireError::Call(e) => NotHeld::Failed(connect::failure(&e)),
-        AcquireError::TimedOut if let Some(no_room) = no_room() => no_room,
+        AcquireError::TimedOut { .. } if let Some(no_room) = no_room() => no_room,
+        // The message gets the present holder.
+        AcquireError::TimedOut { .. } => NotHeld::Conflict(AcquireError::TimedOut { holder: None }),
         conflict => NotHeld::Conflict(conflict),
     })
 }

@@ -56,8 +56,9 @@ pub(crate) async fn run_command(
     }
     let answers = Answers::open()?;
     let endpoints = EndpointSocket::open(&answers, client)?;
-    let asked_at = [(answers::VARIABLE, answers.name().to_owned()), endpoints.variable()];
-    let mut job = Job::start(launch, &[environment, &asked_at].concat(), reach(held))?;
+    let asked_at = [(answers::VARIABLE, answers.name().to_owned())];
+    let mut job =
+        Job::start(launch, &[environment, &asked_at, &endpoints.variables()].concat(), reach(held))?;
     let mut over = tokio::select! {
         biased;
         over = follow(held, &mut job, &answers, signals, at_end) => over,

@@ -186,11 +186,14 @@ fn every_error_that_holds_an_error_of_a_call_is_as_final_as_that() {
 
 #[test]
 fn every_other_error_says_whether_it_is_final() {
-    let acquires =
-        [AcquireError::Held { holder: None, waiting: 1 }, AcquireError::TimedOut, AcquireError::Taken];
+    let acquires = [
+        AcquireError::Held { holder: None, waiting: 1 },
+        AcquireError::TimedOut { holder: None },
+        AcquireError::Taken,
+    ];
     for error in acquires {
         let side = match &error {
-            AcquireError::Held { .. } | AcquireError::TimedOut | AcquireError::Taken => MAYBE_LATER,
+            AcquireError::Held { .. } | AcquireError::TimedOut { .. } | AcquireError::Taken => MAYBE_LATER,
             AcquireError::Call(error) => side_of_call(error),
         };
         check(&error, error.is_final(), side);

@@ -128,7 +128,7 @@ impl Writer {
         });
     }
 
-    pub(super) fn fail(self, error: WatchError) {
+    pub(crate) fn fail(self, error: WatchError) {
         self.change(|state| state.end = Some(End::Fail(error)));
     }
 }

@@ -39,6 +39,7 @@ mod drops;
 mod fields;
 mod gateways;
 mod holds;
+mod mistakes;
 mod model;
 mod outages;
 mod page;

@@ -98,7 +98,6 @@ mod operations {
 
 mod contract;
 mod deploys;
-mod java;
 mod judge;
 mod own;
 mod released;

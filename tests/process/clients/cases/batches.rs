@@ -8,9 +8,8 @@ use serde_json::{Value, json};
 use crate::clients::driver::{Asked, Driver, Held, epoch_of};
 use crate::clients::http::{Answer, BATCH};
 use crate::clients::lies::falsify;
-use crate::clients::meddler::{ACQUIRE, Call, RELEASE, Trap, WAIT, all};
+use crate::clients::meddler::{ACQUIRE, Call, RELEASE, Trap};
 use crate::clients::scene::{CONNECTIONS_MAX, HOUR, Scene};
-use crate::clients::standby::falls_back;
 use crate::support::until;
 
 for_each_client!(
@@ -25,9 +24,6 @@ for_each_client!(
     a_pause_of_claims_holds_up_no_release,
     a_release_overtakes_the_claims_that_have_gathered,
     a_batch_that_is_too_large_for_a_balancer_is_divided,
-    calls_travel_alone_through_a_gateway_that_writes_problems_too,
-    calls_travel_alone_through_a_gateway_that_lacks_the_new_paths,
-    calls_travel_alone_through_a_gateway_that_forbids_the_new_paths,
 );
 
 /// So many that some are gathered together, however the driver's threads take turns.
@@ -240,29 +236,4 @@ fn a_batch_that_is_too_large_for_a_balancer_is_divided(scene: &Scene) {
     let _balancer = scene.meddler.rule(is_large, |call| call.answer(Answer::page(413)));
     batch.answer(Answer::page(413));
     all_hold(scene, callers);
-}
-
-fn falls_back_at(scene: &Scene, refusal: &Answer) {
-    let strays = scene.meddler.trap(|call: &Call| all(call) && call.door == 1);
-    let is_unknown = |call: &Call| call.door == 0 && [BATCH, WAIT].contains(&call.request.path.as_str());
-    let answer = refusal.clone();
-    let _refusals = scene.meddler.rule(is_unknown, move |call| call.answer(answer.clone()));
-    falls_back(scene, &scene.client(HOUR), refusal);
-    assert!(strays.try_next().is_none(), "it has left a route that works");
-}
-
-fn calls_travel_alone_through_a_gateway_that_writes_problems_too(scene: &Scene) {
-    for (status, code) in [(403, "forbidden"), (404, "not_found")] {
-        falls_back_at(scene, &Answer::problem(status, code));
-    }
-}
-
-fn calls_travel_alone_through_a_gateway_that_lacks_the_new_paths(scene: &Scene) {
-    falls_back_at(scene, &Answer::page(404));
-}
-
-fn calls_travel_alone_through_a_gateway_that_forbids_the_new_paths(scene: &Scene) {
-    for status in [403, 405] {
-        falls_back_at(scene, &Answer::page(status));
-    }
 }

@@ -12,7 +12,8 @@ rows!(a_registration_replaces_an_earlier_one_which_returns_afterwards, a_registr
 const TTL: Duration = Duration::from_secs(4);
 
 fn a_registration_replaces_an_earlier_one_which_returns_afterwards(row: &Row) {
-    let (clients, key) = ([row.client_with(TTL), row.client(), row.client()], row.key("k"));
+    // No renewal is due during the scenario.
+    let (clients, key) = ([row.client(), row.client(), row.client()], row.key("k"));
     let register = |at: usize| clients[at].ask("put", json!({ "key": key, "value": at.to_string() })).done();
     let (first, second) = (register(0), register(1));
     assert_eq!(row.stored(&key), "1");

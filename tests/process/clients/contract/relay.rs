@@ -11,6 +11,8 @@ use crate::support::until;
 /// The bytes of one read.
 pub(super) struct Chunk<'a> {
     pub(super) is_reply: bool,
+    /// How many connections the relay had accepted before this one.
+    pub(super) connection: usize,
     bytes: &'a [u8],
 }
 
@@ -38,6 +40,7 @@ struct State {
     clients: Vec<Weak<TcpStream>>,
     /// Requests, each with its connection to the server.
     kept: Vec<(Arc<TcpStream>, Vec<u8>)>,
+    connections: usize,
     is_over: bool,
 }
 
@@ -55,14 +58,23 @@ impl Relay {
             for client in listener.incoming().flatten().take_while(|_| !locked(&state).is_over) {
                 let Ok(server) = TcpStream::connect(&server) else { continue };
                 let (client, server) = (Arc::new(client), Arc::new(server));
-                locked(&state).clients.push(Arc::downgrade(&client));
+                let connection = {
+                    let mut state = locked(&state);
+                    state.clients.push(Arc::downgrade(&client));
+                    state.connections += 1;
+                    state.connections - 1
+                };
                 for (from, to, is_reply) in [(&client, &server, false), (&server, &client, true)] {
                     let (from, to, state) = (Arc::clone(from), Arc::clone(to), Arc::clone(&state));
-                    std::thread::spawn(move || carry(&from, &to, is_reply, &state));
+                    std::thread::spawn(move || carry(&from, &to, is_reply, connection, &state));
                 }
             }
         });
         relay
+    }
+
+    pub(super) fn connections(&self) -> usize {
+        locked(&self.state).connections
     }
 
     pub(super) fn inject(&self, fault: impl Fn(&Chunk) -> Fate + Send + Sync + 'static) {
@@ -107,12 +119,12 @@ impl Drop for Relay {
 }
 
 /// Carries one direction of a connection, until it ends or the other side takes nothing more.
-fn carry(mut from: &TcpStream, to: &Arc<TcpStream>, is_reply: bool, state: &Mutex<State>) {
+fn carry(mut from: &TcpStream, to: &Arc<TcpStream>, is_reply: bool, connection: usize, state: &Mutex<State>) {
     let _ = to.set_nodelay(true);
     let mut buffer = vec![0; 64 << 10];
     while let Ok(length @ 1..) = from.read(&mut buffer) {
         let (bytes, fault) = (&buffer[..length], locked(state).fault.clone());
-        match fault.map_or(Fate::Pass, |fault| fault(&Chunk { is_reply, bytes })) {
+        match fault.map_or(Fate::Pass, |fault| fault(&Chunk { is_reply, connection, bytes })) {
             Fate::Pass => (),
             Fate::Delay(time) => std::thread::sleep(time),
             Fate::Lose => continue,

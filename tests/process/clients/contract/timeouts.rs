@@ -19,7 +19,11 @@ rows!(
     a_timeout_names_the_holder,
     a_crowd_at_one_key_leaves_room_for_other_keys,
 );
-rows!(http; a_holder_cannot_write_the_hint_of_a_timeout);
+rows!(
+    http;
+    a_holder_cannot_write_the_hint_of_a_timeout,
+    a_short_timeout_gets_a_free_key_after_a_firewall_has_forgotten_the_connections,
+);
 
 const LATENCY: Duration = Duration::from_millis(20);
 
@@ -43,10 +47,21 @@ fn a_timeout_names_the_holder(row: &Row) {
     let (client, key) = (row.client(), row.key("k"));
     row.rival().lock(&key);
     has(&client.finds_busy(&key, 0), "rival");
-    // Rust's error for a timeout was released without fields.
-    if row.flavour.language().is_some() {
-        has(&client.finds_busy(&key, 50), "rival");
-    }
+    has(&client.finds_busy(&key, 50), "rival");
+}
+
+fn a_short_timeout_gets_a_free_key_after_a_firewall_has_forgotten_the_connections(row: &Row) {
+    row.until_conclusive(|row| {
+        let client = row.client();
+        let earlier = Vec::from_iter((0..8).map(|n| client.wait_for(&row.key(&n.to_string()))));
+        earlier.into_iter().for_each(|lock| lock.done().release());
+        let opened = row.relay.connections();
+        row.relay.inject(move |chunk| if chunk.connection < opened { Fate::Lose } else { Fate::Pass });
+        let asked = client.ask_lock(&row.key("free"), false, Some(1_000));
+        // A client that never tries a new connection fails each time.
+        asked.within_grace()?.done();
+        Some(())
+    });
 }
 
 fn a_holder_cannot_write_the_hint_of_a_timeout(row: &Row) {

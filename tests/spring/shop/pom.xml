@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- deployment.py chooses a profile, and sets the properties that begin with "shop". -->
+<!-- deployment.py and tests/apps/app_spring.py choose a profile, and set the properties that begin with "shop". -->
 <project xmlns="http://maven.apache.org/POM/4.0.0" xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
     xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 https://maven.apache.org/xsd/maven-4.0.0.xsd">
   <modelVersion>4.0.0</modelVersion>
@@ -11,10 +11,19 @@
   <properties>
     <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <web.excluded>shop/web/*.java</web.excluded>
   </properties>
 
   <dependencyManagement>
     <dependencies>
+      <!-- Comes first, because Boot manages an older OpenTelemetry than the starter needs. -->
+      <dependency>
+        <groupId>io.opentelemetry.instrumentation</groupId>
+        <artifactId>opentelemetry-instrumentation-bom</artifactId>
+        <version>2.34.0</version>
+        <type>pom</type>
+        <scope>import</scope>
+      </dependency>
       <dependency>
         <groupId>org.springframework.boot</groupId>
         <artifactId>spring-boot-dependencies</artifactId>
@@ -76,6 +85,59 @@
         </dependency>
       </dependencies>
     </profile>
+    <!-- The web service in shop/web, with its unit tests. -->
+    <profile>
+      <id>Web</id>
+      <properties>
+        <excluded>shop/*.java</excluded>
+        <web.excluded>none</web.excluded>
+      </properties>
+      <dependencies>
+        <dependency>
+          <groupId>palisade</groupId>
+          <artifactId>palisade-spring</artifactId>
+          <version>${shop.palisade}</version>
+        </dependency>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-webmvc</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.springframework.boot</groupId>
+          <artifactId>spring-boot-starter-jdbc</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.postgresql</groupId>
+          <artifactId>postgresql</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>io.opentelemetry.instrumentation</groupId>
+          <artifactId>opentelemetry-spring-boot-starter</artifactId>
+        </dependency>
+        <dependency>
+          <groupId>org.junit.jupiter</groupId>
+          <artifactId>junit-jupiter</artifactId>
+          <scope>test</scope>
+        </dependency>
+      </dependencies>
+      <build>
+        <!-- The property maven.test.skip then skips only the tests of Palisade's own modules. -->
+        <plugins>
+          <plugin>
+            <artifactId>maven-compiler-plugin</artifactId>
+            <configuration><skip>${skipTests}</skip></configuration>
+          </plugin>
+          <plugin>
+            <artifactId>maven-surefire-plugin</artifactId>
+            <configuration>
+              <skip>false</skip>
+              <failIfNoTests>true</failIfNoTests>
+              <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
+            </configuration>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
   </profiles>
 
   <build>
@@ -90,7 +152,8 @@
         <version>3.16.0</version>
         <configuration>
           <parameters>true</parameters>
-          <excludes><exclude>${excluded}</exclude></excludes>
+          <excludes><exclude>${excluded}</exclude><exclude>${web.excluded}</exclude></excludes>
+          <compilerArgs><arg>-Xlint:all,-classfile</arg></compilerArgs>
         </configuration>
       </plugin>
       <plugin>
@@ -108,7 +171,10 @@
           <execution>
             <phase>package</phase>
             <goals><goal>copy-dependencies</goal></goals>
-            <configuration><outputDirectory>${shop.target}</outputDirectory></configuration>
+            <configuration>
+              <outputDirectory>${shop.target}</outputDirectory>
+              <includeScope>runtime</includeScope>
+            </configuration>
           </execution>
         </executions>
       </plugin>

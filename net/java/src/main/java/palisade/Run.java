@@ -35,7 +35,8 @@ public final class Run extends Grant {
             var started = Futures.start(work, this);
             rest = started == null || started.state() == Future.State.SUCCESS ? null : started;
             // Work that was told to stop may be only half done. The interrupt of a close has its own error.
-            if (rest == null && Thread.currentThread().isInterrupted() && !hub.stopping.isSet() && Thread.interrupted()) {
+            if (rest == null && Thread.currentThread().isInterrupted() && !hub.stopping.isSet()
+                    && Thread.interrupted()) {
                 throw new InterruptedException("the job's thread was interrupted before its work returned");
             }
         } catch (Throwable failure) {

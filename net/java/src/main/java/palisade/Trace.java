@@ -99,6 +99,9 @@ public final class Trace {
 
     /** Ends the wait with the outcome that this exception stands for, unless the wait has ended. */
     public void fail(Throwable thrown) {
+        if (thrown instanceof BusyException busy) {
+            meet(busy.holder(), isPool);
+        }
         boolean isCanceled = thrown == Failure.CANCELLED
                 || Failure.chainOf(thrown).anyMatch(InterruptedException.class::isInstance);
         endWait(isCanceled ? Outcome.CANCELED : thrown instanceof BusyException ? Outcome.BUSY : Outcome.ERROR);

@@ -239,7 +239,7 @@ func (w *wish) pursue(ctx context.Context, c *claim, t *turn, queues bool) (*cla
 		in, hasOwn := s.lane, false
 		switch {
 		case !queues:
-		case w.trace != nil && w.trace.wantsFirst: // Only the answer "queued" names the holder.
+		case w.trace != nil && w.trace.NeedsHolder: // Only the answer "queued" names the holder.
 			r.wait = time.Millisecond
 		// Under load a request of its own would cost the claim more than it saves.
 		case isFirst && !needsOffer && !s.lane.isCrowded() && s.waits.takeOwn():

@@ -8,38 +8,32 @@ import (
 	"sync/atomic"
 )
 
-// fixtures are the clusters of package palisadetest. Tests run in parallel, so a client that is meant for the real
-// cluster cannot be sent to one of them, and is refused instead.
-var fixtures = fixtureSet{users: map[address]int{}}
+// Tests run in parallel, so a client for the real cluster cannot be sent to a fixture's cluster, and is refused instead.
+var (
+	fixturesRunning atomic.Int64
+	fixturesMu      sync.Mutex
+	fixturesAt      = map[address]int{}         // How many are running. An address stays when its fixtures have ended.
+	urlsAtStart     = os.Getenv("PALISADE_URL") // A test may change the variable.
+)
 
-var urlsAtStart = os.Getenv("PALISADE_URL") // A test may change the variable.
-
-type fixtureSet struct {
-	hasBegun atomic.Bool
-	running  atomic.Int64
-
-	mu    sync.Mutex
-	users map[address]int // How many running fixtures have each address. An address stays when its fixtures have ended.
-}
-
-func (fs *fixtureSet) count(urls string, change int) {
+func countFixture(urls string, change int) {
 	addresses, _ := parseAddresses(urls)
-	fs.mu.Lock()
-	defer fs.mu.Unlock()
+	fixturesMu.Lock()
+	defer fixturesMu.Unlock()
 	for _, a := range addresses {
-		fs.users[a] += change
+		fixturesAt[a] += change
 	}
-	fs.hasBegun.Store(true)
-	fs.running.Add(int64(change))
+	fixturesRunning.Add(int64(change))
 }
 
 // isAmbient tells whether a new client may be meant for the real cluster, and not made by a test.
 func (ps *proxies) isAmbient() bool {
-	isNamedBy := func(urls string) bool {
-		addresses, _ := parseAddresses(urls)
-		return trim(urls) != "" && slices.ContainsFunc(addresses, ps.has)
-	}
-	return !fixtures.hasBegun.Load() || ps.isDefault || isNamedBy(os.Getenv("PALISADE_URL")) || isNamedBy(urlsAtStart)
+	// With the comma, a blank variable names no address, instead of the default ones.
+	now, _ := parseAddresses(os.Getenv("PALISADE_URL") + ",")
+	earlier, _ := parseAddresses(urlsAtStart + ",")
+	fixturesMu.Lock()
+	defer fixturesMu.Unlock()
+	return len(fixturesAt) == 0 || ps.isDefault || slices.ContainsFunc(append(now, earlier...), ps.has)
 }
 
 func (ps *proxies) has(a address) bool {
@@ -48,13 +42,13 @@ func (ps *proxies) has(a address) bool {
 
 // checkFixtures precedes every call that does not serve a key which the client already holds.
 func (c *Client) checkFixtures() error {
-	if !c.isAmbient || fixtures.running.Load() == 0 {
+	if !c.isAmbient || fixturesRunning.Load() == 0 {
 		return nil
 	}
-	fixtures.mu.Lock()
-	defer fixtures.mu.Unlock()
+	fixturesMu.Lock()
+	defer fixturesMu.Unlock()
 	for _, e := range c.proxies.endpoints {
-		if fixtures.users[e.address] == 0 {
+		if fixturesAt[e.address] == 0 {
 			return fmt.Errorf("palisade: a test cluster is running, so this client must not use %s; "+
 				"hint: give the code under test the Client or the URL of the palisadetest.Cluster", unhinted(e.String()))
 		}
@@ -64,9 +58,8 @@ func (c *Client) checkFixtures() error {
 
 // isOfOtherFixture tells temporary clusters apart, which all have the same ID.
 func (ps *proxies) isOfOtherFixture(than *proxies) bool {
-	fixtures.mu.Lock()
-	defer fixtures.mu.Unlock()
-	first := ps.endpoints[0].address
-	_, isFixture := fixtures.users[first]
-	return isFixture && !than.has(first)
+	fixturesMu.Lock()
+	defer fixturesMu.Unlock()
+	_, isFixture := fixturesAt[ps.endpoints[0].address]
+	return isFixture && !than.has(ps.endpoints[0].address)
 }

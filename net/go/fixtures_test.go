@@ -8,14 +8,14 @@ import (
 
 func TestNoCallReachesTheRealClusterWhileAFixtureRuns(t *testing.T) {
 	production, fixture, own := newMock(t), newMock(t), newMock(t)
-	fixtures.hasBegun.Store(false)
+	clear(fixturesAt)
 	early := connect(t, Config{URL: production.URL})
 	held, entry := lock(t, early, "held"), register(t, early, "entry", "1")
-	fixtures.count(fixture.URL, 1)
+	countFixture(fixture.URL, 1)
 	isRunning := true
 	defer func() {
 		if isRunning {
-			fixtures.count(fixture.URL, -1)
+			countFixture(fixture.URL, -1)
 		}
 	}()
 	t.Setenv("PALISADE_URL", production.URL)
@@ -58,6 +58,6 @@ func TestNoCallReachesTheRealClusterWhileAFixtureRuns(t *testing.T) {
 	says(t, connect(t, Config{}).checkFixtures(), "a test cluster is running")
 
 	isRunning = false
-	fixtures.count(fixture.URL, -1)
+	countFixture(fixture.URL, -1)
 	lock(t, early, "k")
 }

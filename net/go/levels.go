@@ -20,6 +20,7 @@ type levels struct {
 	overheld atomic.Bool             // The longest hold is over, which the release tells the cluster.
 	limit    atomic.Pointer[maxHold] // Nil without a longest hold.
 	first    *Hold
+	trace    *trace // Set before the application gets the key.
 
 	hasQuarantine bool
 
@@ -28,7 +29,6 @@ type levels struct {
 	hasLeftFirst bool           // The application has ended the first level, which a loss does not do.
 	cause        error          // Set when all levels have ended.
 	takenOver    []FenceTarget  // The resources at which the grant has taken over.
-	trace        *trace
 
 	// The first write makes these.
 	writing chan struct{}   // Full during a write.
@@ -119,7 +119,6 @@ func (ls *levels) endAllLocked(cause error) {
 			}
 		}
 	}
-	ls.stopTraceLocked()
 	end(ls.first)
 	for h := range ls.inner {
 		end(h)

@@ -113,7 +113,7 @@ func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Loc
 		w.trace = c.startWait(ctx, Claim{Key: w.key, IsPool: w.isPool})
 	}
 	grant, err := c.obtain(ctx, w)
-	if w.trace.endWait(ctx, grant, err); err != nil {
+	if c.endWait(ctx, w.trace, grant, err); err != nil {
 		return nil, err
 	}
 	if grant.PoolSize != 0 {

@@ -306,7 +306,8 @@ func TestTheLongestHoldOutlastsItsLevelAndEndedLocksAreForgotten(t *testing.T) {
 
 func refusesToReturn[R any](t *testing.T, client *Client) {
 	locking := Locking[int]{Key: func(int) (string, LockOptions) { return "k", fenced }}
-	_, err := Locked(client, locking, func(context.Context, *Lock, int) (none R, _ error) { return none, nil })(background, 0)
+	work := func(context.Context, *Lock, int) (none R, _ error) { return none, nil }
+	_, err := Locked(client, locking, work)(background, 0)
 	says(t, err, "after the release")
 }
 

@@ -95,7 +95,7 @@ func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *
 	defer c.blocks.addPending(-1)
 	trace := c.startWait(ctx, Claim{Key: job.Key, IsJob: true})
 	grant, slot, err := c.awaitRun(ctx, job, trace)
-	if trace.endWait(ctx, grant, err); grant == nil {
+	if c.endWait(ctx, trace, grant, err); grant == nil {
 		return false, err
 	}
 	c.limitHolds(job.MaxHold, nil, grant.Hold)
@@ -104,8 +104,8 @@ func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *
 	defer func() {
 		isTold := status != 0 && (ctx.Err() == context.Canceled || c.blocks.signal.Err() != nil)
 		stopped := !ran || (isTold && job.Tries != 1) // A job that has not begun uses no attempt.
-		unrecorded := c.record(ctx, grant, b, status, stopped)
-		if grant.endTrace(unrecorded); unrecorded != nil && !errors.Is(err, unrecorded) {
+		ended, unrecorded := time.Now(), c.record(ctx, grant, b, status, stopped)
+		if grant.endTrace(ended, unrecorded); unrecorded != nil && !errors.Is(err, unrecorded) {
 			err = errors.Join(err, unrecorded)
 		}
 	}()

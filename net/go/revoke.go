@@ -15,7 +15,7 @@ var liveSessions sync.Map
 
 func init() {
 	fixture.Revoke = func(ctx context.Context, client any, key string) error { return client.(*Client).revoke(ctx, key) }
-	fixture.Count = fixtures.count
+	fixture.Count = countFixture
 	fixture.Stop = func(client any, isClusterDown bool) error {
 		if isClusterDown {
 			client.(*Client).stopRenewing(errStopped)

@@ -7,21 +7,20 @@ import (
 	"time"
 )
 
-// A probe calls itself with the name of each method that the client calls.
-type probe func(step string)
-
-func (p probe) StartWait(context.Context, Claim) Trace { p("start"); return p }
-
-func (p probe) NeedsHolder() bool { p("needs"); return true }
-
-func (p probe) EndWait(_ context.Context, _ *Grant, met *Holder, _ error) {
-	p(fmt.Sprint("wait ", met != nil))
+// probe returns a tracer that tells of each call that it gets.
+func probe(tell func(step string)) Tracer {
+	return func(context.Context, Claim) *Trace {
+		tell("start")
+		return &Trace{
+			NeedsHolder: true,
+			EndWait:     func(context.Context, *Grant, *Holder, error) { tell("wait") },
+			EndHold:     func(_ time.Time, loss error) { tell(fmt.Sprint("hold ", loss != nil)) },
+		}
+	}
 }
 
-func (p probe) EndHold(_ time.Time, loss error) { p(fmt.Sprint("hold ", loss != nil)) }
-
 func TestATracerThatPanicsBreaksNoLock(t *testing.T) {
-	for _, bad := range []string{"start", "needs", "wait false", "hold false"} {
+	for _, bad := range []string{"start", "wait", "hold false"} {
 		log, logger := newJournal()
 		client := connect(t, Config{URL: newMock(t).URL, Logger: logger, Tracer: probe(func(step string) {
 			if step == bad {

@@ -56,11 +56,12 @@ func NewTracer(options ...Option) palisade.Tracer {
 		}
 		return h
 	}
-	return &tracer{
+	t := tracer{
 		spans: p.tracers.Tracer(scope),
 		waits: histogram("palisade.wait.duration", "The time from the call to the grant or the failure"),
 		holds: histogram("palisade.hold.duration", "The time from the grant to the release or the loss"),
 	}
+	return t.startWait
 }
 
 type tracer struct {
@@ -77,7 +78,7 @@ type call struct {
 	began time.Time
 }
 
-func (t *tracer) StartWait(ctx context.Context, claim palisade.Claim) palisade.Trace {
+func (t *tracer) startWait(ctx context.Context, claim palisade.Claim) *palisade.Trace {
 	claim.Key = strings.ToValidUTF8(claim.Key, "\uFFFD") // An invalid text would fail the export of a whole batch.
 	c := &call{tracer: t, claim: claim, kind: attribute.String("palisade.kind", "lock")}
 	if claim.IsJob {
@@ -88,12 +89,10 @@ func (t *tracer) StartWait(ctx context.Context, claim palisade.Claim) palisade.T
 	if c.span.SpanContext().Equal(trace.SpanContextFromContext(ctx)) && !t.waits.Enabled(ctx) && !t.holds.Enabled(ctx) {
 		return nil
 	}
-	return c
+	return &palisade.Trace{NeedsHolder: c.span.IsRecording(), EndWait: c.endWait, EndHold: c.endHold}
 }
 
-func (c *call) NeedsHolder() bool { return c.span.IsRecording() }
-
-func (c *call) EndWait(ctx context.Context, grant *palisade.Grant, met *palisade.Holder, err error) {
+func (c *call) endWait(ctx context.Context, grant *palisade.Grant, met *palisade.Holder, err error) {
 	if met != nil {
 		c.span.SetAttributes(attribute.Int64("palisade.holder.epoch", int64(met.Epoch)))
 		if met.Owner != "" {
@@ -122,7 +121,7 @@ func (c *call) EndWait(ctx context.Context, grant *palisade.Grant, met *palisade
 	}
 }
 
-func (c *call) EndHold(at time.Time, loss error) {
+func (c *call) endHold(at time.Time, loss error) {
 	outcome := "released"
 	if loss != nil {
 		outcome = "lost"
@@ -137,7 +136,6 @@ func (c *call) start(ctx context.Context, name string) {
 }
 
 func (c *call) end(durations metric.Float64Histogram, at time.Time, outcome string, failure error) {
-	at = c.began.Add(max(at.Sub(c.began), 0)) // A key can be lost before its hold has been reported.
 	label := attribute.String("palisade.outcome", outcome)
 	if c.span.SetAttributes(label); failure != nil {
 		c.span.SetStatus(codes.Error, failure.Error())

@@ -86,8 +86,8 @@ func (c *Cluster) count(t testing.TB) {
 	t.Cleanup(func() { fixture.Count(url, -1) })
 }
 
-// Interrupt kills the cluster's node, so that you can test an outage. Locks survive an interruption that is shorter than
-// the TTL. Interrupt fails the test after [Attach].
+// Interrupt kills the cluster's node, so that you can test an outage. Locks survive an interruption that is shorter
+// than the TTL. Interrupt fails the test after [Attach].
 func (c *Cluster) Interrupt(t testing.TB) {
 	t.Helper()
 	c.ask(t, "interrupt", "interrupted")

@@ -204,7 +204,7 @@ func TestHistogramsCountCallsThatAreNotSampled(t *testing.T) {
 func TestAGlobalProviderCanBeSetAfterTheClientWasCreated(t *testing.T) {
 	s, ctx, tracer := newScene(t, sdk.AlwaysSample()), t.Context(), palisadeotel.NewTracer()
 	client := s.NewClient(t, palisade.Config{Tracer: tracer})
-	equal(t, tracer.StartWait(ctx, palisade.Claim{}), nil)
+	equal(t, tracer(ctx, palisade.Claim{}) == nil, true)
 	otel.SetTracerProvider(s.tracers)
 	equal(t, must(client.Lock(ctx, "k", advisory)).Unlock(ctx), nil)
 	equal(t, s.ended(), []string{"palisade.wait", "palisade.hold"})

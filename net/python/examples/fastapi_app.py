@@ -72,9 +72,9 @@ async def make_report(run: palisade.aio.Run) -> None:
         await db.execute(text("INSERT INTO reports VALUES (:day)"), {"day": run.slot})
 
 
+# Cron calls this on every host.
 @app.post("/reports/{day}")
 async def report(day: date) -> dict[str, bool]:
-    """Cron calls this on every host."""
     return {"ran": await client.once("report", slot=day.isoformat(), fence_at=engine).run(make_report)}
 
 

@@ -10,7 +10,7 @@ import sys
 import time
 from collections.abc import Callable
 from functools import lru_cache, partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, TypeVar
 
 from ._errors import Busy
 from ._io import NEVER, now
@@ -22,11 +22,6 @@ T = TypeVar("T")
 
 WAIT, HOLD = "palisade.wait", "palisade.hold"
 BUCKETS = (0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1, 5, 10, 30, 60, 300, 1800)
-
-
-class _Instruments(NamedTuple):
-    tracer: Any
-    histograms: dict[str, Any]
 
 
 def _harmless(call: Callable[[], T]) -> T | None:
@@ -43,18 +38,16 @@ def _is_configured(provider: object) -> bool:
 
 
 @lru_cache(maxsize=1)
-def _instruments_of(tracers: Any, meters: Any) -> _Instruments | None:
-    tracer = _harmless(lambda: tracers.get_tracer("palisade")) if _is_configured(tracers) else None
-    histograms = _harmless(lambda: _histograms(meters.get_meter("palisade"))) if _is_configured(meters) else None
-    return _Instruments(tracer, histograms or {}) if tracer or histograms else None
+def _instruments_of(tracers: Any, meters: Any) -> Json:
+    """The tracer, and the histogram of each span, as far as they are configured."""
+    instruments = {"tracer": tracers.get_tracer("palisade")} if _is_configured(tracers) else {}
+    for name in (WAIT, HOLD) if _is_configured(meters) else ():
+        create = partial(meters.get_meter("palisade").create_histogram, f"{name}.duration", unit="s")
+        instruments[name] = _harmless(partial(create, explicit_bucket_boundaries_advisory=BUCKETS))
+    return instruments
 
 
-def _histograms(meter: Any) -> dict[str, Any]:
-    create = partial(meter.create_histogram, unit="s", explicit_bucket_boundaries_advisory=BUCKETS)
-    return {name: create(f"{name}.duration") for name in (WAIT, HOLD)}
-
-
-def _instruments() -> _Instruments | None:
+def _instruments() -> Json:
     trace, metrics = sys.modules.get("opentelemetry.trace"), sys.modules.get("opentelemetry.metrics")
     return _instruments_of(trace and trace.get_tracer_provider(), metrics and metrics.get_meter_provider())
 
@@ -67,7 +60,7 @@ def begin_trace(kind: str, key: str, is_pool: bool = False) -> Trace | None:
 class Trace:
     """The wait of one claim, and then its hold. Any thread may end either, and only the first end counts."""
 
-    def __init__(self, instruments: _Instruments, kind: str, key: str, is_pool: bool) -> None:
+    def __init__(self, instruments: Json, kind: str, key: str, is_pool: bool) -> None:
         # Begins with the first holder that the wait has met. Callers that queue together share this list.
         self.met: list[Json] = []
         self._instruments, self._kind, self._key, self._is_pool = instruments, kind, key, is_pool
@@ -79,7 +72,7 @@ class Trace:
         self.is_recording = span is not None and bool(_harmless(span.is_recording))
 
     def _start(self, name: str, attributes: Json) -> Any:
-        tracer, began, date = self._instruments.tracer, now(), time.time_ns()
+        tracer, began, date = self._instruments.get("tracer"), now(), time.time_ns()
         attributes = {"palisade.key": self._key, "palisade.kind": self._kind, **attributes}
         span = tracer and _harmless(lambda: tracer.start_span(name, attributes=attributes, start_time=date))
         self._open[name] = (span, began, date)
@@ -133,7 +126,7 @@ class Trace:
             span.end(date + int(seconds * 1e9))
 
         # An exporter may block, and must not hold up a renewal.
-        if histogram := self._instruments.histograms.get(name):
+        if histogram := self._instruments.get(name):
             run_aside(lambda: _harmless(lambda: histogram.record(seconds, labels)))
         if span is not None:
             run_aside(lambda: _harmless(end_span))

@@ -269,7 +269,7 @@ class Server:
             while line := requests.readline():
                 head = dict(field.decode().strip().split(": ", 1) for field in iter(requests.readline, b"\r\n"))
                 self.heads.append(head)
-                path, body = line.split()[1].decode(), json.loads(requests.read(int(head["Content-Length"])))
+                path, body = line.split()[1].decode(), json.loads(requests.read(int(head["Content-Length"])) or "{}")
                 self.requests.append((path, body))
                 if (reply := answer(path, body)) is EACH:
                     reply = _batch([answer(call["path"], call["body"]) for call in body["calls"]])

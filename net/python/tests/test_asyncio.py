@@ -154,7 +154,10 @@ class Tasks(WithCluster, unittest.TestCase):
 
     def test_a_client_serves_one_event_loop_after_the_other(self):
         client = palisade.aio.Client(ttl=HOUR)
-        lock, views = client.register(self.key, "v"), client.follow(self.key)
+        views = client.follow(self.key)
+
+        async def register():
+            return await client.register(self.key, "v")
 
         async def until_view(wanted):
             async for view in views:
@@ -162,7 +165,8 @@ class Tasks(WithCluster, unittest.TestCase):
                     return True
             return False
 
-        self.assertTrue(asyncio.run(lock.acquire()) and asyncio.run(until_view({self.key: "v"})))
+        lock = asyncio.run(register())
+        self.assertTrue(asyncio.run(until_view({self.key: "v"})))
         asyncio.run(lock.release())
         self.assertTrue(asyncio.run(until_view({})))
         asyncio.run(client.aclose())

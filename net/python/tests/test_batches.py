@@ -7,7 +7,7 @@ from unittest import mock
 
 import palisade
 
-from .support import HOUR, PATIENCE, Server, granting, in_thread, problem, response, until
+from .support import HOUR, PATIENCE, Log, Server, granting, in_thread, problem, response, until
 
 ACQUIRE, BATCH, GET, RELEASE, WAIT = "/v1/locks/acquire", "/v1/batch", "/v1/keys/get", "/v1/release", "/v1/wait"
 KEYS = [f"k{number}" for number in range(40)]
@@ -194,37 +194,41 @@ class Batches(unittest.TestCase):
         )
         self.assertTrue(any(1 < len(calls) <= 5 for calls in calls_of(self.server)))
 
-    def test_a_gateway_that_blocks_batches_gets_plain_requests_and_keeps_its_connections(self):
+    def test_a_gateway_that_blocks_batches_fails_their_calls_with_the_path(self):
         async def main(client):
-            for _ in range(5):
-                self.assertEqual(await asyncio.gather(*map(client.get, KEYS)), KEYS)
+            client._core().settings.patience = 0
+            errors = await asyncio.gather(*map(client.get, KEYS), return_exceptions=True)
+            self.assertGreater(sum(isinstance(it, palisade.Error) and BATCH in str(it) for it in errors), 1, errors)
 
         for refusal in BLOCKED:
-            self.run_with(lambda path, body, no=refusal: no if path == BATCH else granting(path, body), main)
-            self.assertEqual([path for path, _ in self.server.requests].count(BATCH), 1)
-            self.assertLessEqual(self.server.connections, len(KEYS) + 2)
+            with mock.patch("palisade._lanes.ANSWER_TIME", 0):
+                self.run_with(lambda path, body, no=refusal: no if path == BATCH else granting(path, body), main)
 
-    def test_batches_return_some_time_after_a_stray_404(self):
+    def wait_through(self, reply, main):
+        def answer(path, body):
+            if path == ACQUIRE and "wait_ms" in body and not waits:
+                return response({"state": "queued", "ticket": body["ticket"]}, 202)
+            if path == WAIT:
+                waits.append(body)
+            return reply if path == WAIT else granting(path, body)
+
+        waits = []
+        return self.run_with(answer, main)
+
+    def test_a_gateway_that_blocks_the_shared_wait_is_reported_with_the_path(self):
         async def main(client):
-            while [path for path, _ in self.server.requests].count(BATCH) < 2:
-                self.assertEqual(await asyncio.gather(*map(client.get, KEYS)), KEYS)
-
-        strays = [response("not found", 404)]
-        with mock.patch("palisade._proxies.FALLBACK_TIME", 0.05):
-            self.run_with(lambda path, body: strays.pop() if path == BATCH and strays else granting(path, body), main)
-
-    def test_claims_wait_on_their_own_where_there_is_no_shared_wait(self):
-        async def main(client):
-            self.assertTrue(all(await asyncio.gather(*(client.lock(key, advisory=True).acquire() for key in KEYS))))
+            log, waiter = Log(self, WAIT), asyncio.ensure_future(client.lock("k", advisory=True).acquire())
+            await soon(lambda: waiter.done() or log.lines(f"pass {WAIT}") or log.lines(f"serve {WAIT}"))
+            if not waiter.cancel():
+                self.assertIn(WAIT, str(waiter.exception()))
+            await asyncio.wait([waiter])
 
         for refusal in BLOCKED:
+            self.wait_through(refusal, main)
 
-            def answer(path, body, refusal=refusal):
-                if path == ACQUIRE and 0 < body.get("wait_ms", 0) <= 1000:
-                    return response({"state": "queued", "ticket": body["ticket"]}, 202)
-                return refusal if path == WAIT else granting(path, body)
-
-            self.run_with(answer, main)
+    def test_a_claim_asks_for_itself_if_the_shared_wait_fails_for_another_reason(self):
+        for reply in (problem(400, "bad_request"), response("too large", 413)):
+            self.assertTrue(self.wait_through(reply, lambda client: client.lock("k", advisory=True).acquire()))
 
     def test_a_shared_wait_takes_no_grant_of_another_key_or_ticket(self):
         def answer(path, body):

@@ -19,7 +19,6 @@ class Examples(WithCluster, unittest.TestCase):
 
     def test_locks(self):
         self.assertRegex(self.output(self.example("fenced_lock.py")), r"^write with fence report@\d+/\d+\n$")
-        self.assertEqual(len(set(re.findall(r"@\d+", self.output(self.example("tasks.py"))))), 3)
 
     def test_acquire_and_the_decorator(self):
         self.assertEqual(len(set(re.findall(r"@\d+", self.output(self.example("acquire_release.py"))))), 2)

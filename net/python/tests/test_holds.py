@@ -242,6 +242,68 @@ class Decorator(WithCluster, unittest.TestCase):
         )
         self.assertRaises(RuntimeError, palisade.current_lock)
 
+    def test_a_job_fills_in_its_arguments_and_leaves_other_braces_alone(self):
+        def which(run, tenant, part="x", **others):
+            return run.key
+
+        tenant = SimpleNamespace(id=7)
+        for number, (key, filled) in enumerate(
+            [
+                ("{tenant.id}/{part}/{extra:>{width}}", "7/x/ e"),
+                ("{billing}/{tenant.id}", "{billing}/7"),
+                ("{{{tenant.id}}}/{{part}}", "{7}/{part}"),
+                ("{shop-{part}}/a}", "{shop-x}/a}"),
+                *((literal, literal) for literal in ("{billing}/a", "{{billing}}", "{run}{}{0}{parts}", "a}{")),
+            ]
+        ):
+            job = self.client.once(f"{self.key}/{key}", slot=str(number))
+            self.assertEqual(job(which)(tenant, extra="e", width=2), f"{self.key}/{filled}")
+        self.assertRaisesRegex(TypeError, "between processes", self.client.once("{tenant}", slot="s")(which), object())
+
+    def test_a_job_runs_once_for_each_tenant_however_it_is_called(self):
+        async def note_async(run, tenant):
+            ran.append(tenant)
+
+        def note(run, tenant):
+            ran.append(tenant)
+
+        def method(self, run, tenant):
+            ran.append(tenant)
+
+        key = self.key + "/{tenant}"
+        ways = [
+            lambda slot, tenant: self.client.once(key, slot=slot)(note)(tenant=tenant),
+            lambda slot, tenant: self.client.once(key, slot=slot)(method)(None, tenant),
+            lambda slot, tenant: self.client.once(key, slot=slot).run(note, tenant),
+            lambda slot, tenant: self.client.once(lambda tenant: self.key + tenant, slot=slot)(note)(tenant),
+            lambda slot, tenant: self.run_with(lambda client: client.once(key, slot=slot)(note_async)(tenant)),
+            lambda slot, tenant: self.run_with(lambda client: client.once(key, slot=slot).run(note_async, tenant)),
+        ]
+        for slot, way in enumerate(ways):
+            ran = []
+            for tenant in "aba":
+                way(str(slot), tenant)
+            self.assertEqual(ran, ["a", "b"], slot)
+
+    def test_the_cluster_refuses_a_slot_that_was_meant_to_change(self):
+        for slot in ("", "daily", "$(date)"):
+            with self.assertRaises(palisade.Refused) as raised:
+                self.client.once(self.key, slot=slot).run(self.fail)
+            self.assertEqual(raised.exception.problem["field"], "slot")
+
+    def test_a_takeover_that_returns_unfinished_work_is_awaited_or_refused(self):
+        def generator(fence, cluster):
+            yield
+
+        def failing(fence, cluster):
+            return in_thread(lambda: in_thread(lambda: 1 / 0))
+
+        for function, error in ((generator, TypeError), (failing, ZeroDivisionError)):
+            self.assertRaises(error, self.lock(fence_at=function).acquire)
+            self.assertRaises(
+                error, self.run_with, lambda client, it=function: self.lock(client, fence_at=it).acquire()
+            )
+
     def test_a_key_that_differs_between_processes_is_refused(self):
         def call(key, value, resource="r"):
             return self.client.locked(key, resource=resource)(lambda value: palisade.current_lock().key)(value)

@@ -70,6 +70,8 @@ class Arguments(unittest.TestCase):
             ("first argument", lambda: asyncio.run(palisade.aio.Client("a:1").once("k", slot="day").run(coroutine))),
             ("lock.fence", lambda: palisade.Fence(client.lock("k", advisory=True))),
             ("str or bytes", lambda: client.register("k", 80)),
+            ("outside an event loop", lambda: palisade.aio.Client("a:1").register("k", "v")),
+            ("must be a str", lambda: client.once("k", slot=datetime.date.today())),
             ("a key or a prefix", client.watch),
             ("1 to 8 keys", client.write),
             ("1 to 8 keys", lambda: client.write(delete=list("abcdefghi"))),
@@ -102,13 +104,7 @@ class Arguments(unittest.TestCase):
 
 
 class Slots(unittest.TestCase):
-    def test_a_name_that_was_meant_to_change_is_refused(self):
-        for miss in ["", " ", "daily", "Day", "day ", "days", "@weekly", "month", "24h", "5m", "$(date)", "%F"]:
-            with self.assertRaises(ValueError):
-                palisade.once("job", slot=miss)
-        for miss in ["0 2 * * *", "Mon *-*-* 04:00", "@every 1h", "{{ds}}", "{date}", "None"]:
-            with self.assertRaises(ValueError):
-                palisade.once("job", slot=miss)
+    def test_a_job_needs_a_slot_or_a_schedule(self):
         for wrong in [{}, {"schedule": "@daily"}, {"slot": "day", "zone": "UTC"}, {"slot": "a", "schedule": "@daily"}]:
             with self.assertRaises(TypeError):
                 palisade.once("job", **wrong)

@@ -1,6 +1,8 @@
 """A registration belongs to the client: it outlasts sessions, and its key comes back."""
 
 import asyncio
+import gc
+import itertools
 import logging
 import os
 import queue
@@ -18,6 +20,7 @@ from .support import (
     Log,
     Server,
     WithCluster,
+    events,
     granting,
     in_thread,
     lapse,
@@ -59,12 +62,72 @@ class Registrations(WithCluster, unittest.TestCase):
             until(lambda: self.log.lines("again", logging.INFO))
         self.assertEqual((len(self.log.lines()), self.item()), (1, None))
 
+    def test_a_displaced_key_comes_back_long_before_the_next_renewal(self):
+        with self.client.register(self.key, "first"):
+            for _ in range(3):
+                with self.rival.register(self.key, "second"):
+                    self.assertEqual(self.item().value, "second")
+                until(lambda: self.rival.get(self.key) == "first")
+
+    def test_only_some_registrations_of_a_client_watch_and_a_release_ends_its_watch(self):
+        def watching():
+            return [it for it in self.client._core().vacancies if not it.is_closed]
+
+        registrations = [self.client.register(f"{self.key}/{number}", "v") for number in range(20)]
+        self.assertEqual(len(watching()), 16)
+        for registration in registrations:
+            registration.release()
+        self.assertEqual(watching(), [])
+        with self.client.register(self.key, "v"):
+            self.assertEqual(len(watching()), 1)
+
+    def test_a_bare_call_registers_until_the_client_closes(self):
+        self.client.register(self.key, "v")
+        gc.collect()
+        self.assertEqual(self.item().value, "v")
+        self.client.close()
+        self.assertIsNone(self.item())
+
+    def test_a_block_continues_a_bare_registration_and_a_later_block_registers_again(self):
+        registration = self.client.register(self.key, "v")
+        before = self.item()
+        with registration.acquire():
+            self.assertEqual(self.item(), before)
+        self.assertIsNone(self.item())
+        with registration:
+            self.assertEqual(self.item().value, "v")
+        self.assertIsNone(self.item())
+
+    def test_under_asyncio_a_bare_call_registers_and_can_be_used_at_any_later_time(self):
+        async def block(registration):
+            async with registration:
+                self.assertEqual(self.item().value, "v")
+
+        async def update(registration):
+            await registration.update("new")
+            self.assertEqual(self.item().value, "new")
+            await registration.release()
+
+        async def acquire(registration):
+            await (await registration).release()
+
+        async def main(client):
+            for use, moment in itertools.product((block, update, acquire, lambda it: it.release()), range(3)):
+                registration = client.register(self.key, "v")
+                if moment:
+                    await (asyncio.sleep(0) if moment == 1 else asyncio.to_thread(until, self.item))
+                await use(registration)
+                self.assertIsNone(self.item())
+            client.register(self.key, "x" * 20_000)
+            await asyncio.to_thread(until, lambda: self.log.lines("cannot register", logging.ERROR))
+
+        self.run_with(main)
+
     def test_a_deleted_key_comes_back_each_time(self):
         with self.client.register(self.key, "old") as registration:
             registration.update("new")
             for times in (1, 2):
                 self.rival.delete(self.key, if_revision=self.item().modified)
-                renew(self.client)
                 until(lambda: self.rival.get(self.key) == "new")
                 until_idle(registration)
                 self.assertEqual([len(self.log.lines()), len(self.log.lines("again", logging.INFO))], [times] * 2)
@@ -131,17 +194,18 @@ class Registrations(WithCluster, unittest.TestCase):
             self.assertIsNone(self.item())
 
     def test_a_lasting_key_is_neither_replaced_nor_deleted(self):
-        with self.client.register(self.key, "v") as registration:
+        # With a watch, the key would be back before the lasting key is set.
+        with mock.patch("palisade._vacancy.WATCHES_MAX", 0), self.client.register(self.key, "v") as registration:
             self.rival.delete(self.key, if_revision=self.item().modified)
             self.rival.set(self.key, "lasting")
             self.assertRaises(palisade.Refused, registration.update, "new")
         self.assertEqual([session.tickets for session in sessions(self.client)], [set()])
-        self.assertRaises(palisade.Refused, self.client.register(self.key, "v").acquire)
+        self.assertRaises(palisade.Refused, self.client.register, self.key, "v")
         self.assertEqual(self.item().value, "lasting")
 
     def test_an_invalid_value_is_refused_and_forgotten(self):
         self.client.write(ephemeral={self.key: "written"})
-        self.assertRaises(palisade.Refused, self.client.register(self.key, "x" * 20_000).acquire)
+        self.assertRaises(palisade.Refused, self.client.register, self.key, "x" * 20_000)
         until(lambda: not any(session.tickets for session in sessions(self.client)))
         self.assertEqual(self.item().value, "written")
         with self.client.register(self.key, "v") as registration:
@@ -151,10 +215,11 @@ class Registrations(WithCluster, unittest.TestCase):
             self.assertEqual(self.until_moved(before).value, "v")
 
     def test_one_client_registers_a_key_only_once_at_a_time(self):
-        shared = self.client.register(self.key, "second")
+        (shared := self.client.register(self.key, "second")).release()
         for _ in range(20):
             first = self.client.register(self.key, "first").acquire()
             self.assertRaisesRegex(palisade.Busy, "already registered", shared.acquire, raise_if_busy=True)
+            self.assertRaisesRegex(palisade.Busy, "already registered", self.client.register, self.key, "third")
             self.assertEqual(self.item().value, "first")
             # Its deletion goes on in the background.
             first._claim().abandon()
@@ -168,7 +233,7 @@ class Requests(unittest.TestCase):
 
     def setUp(self):
         self.calls, self.lost, self.log = [], [], Log(self, "'k'")
-        self.on_put = lambda body: response({})
+        self.on_put, self.on_watch = lambda body: response({}), events()
         self.client = palisade.Client(Server(self, self.answer).url, ttl=HOUR, patience=PATIENCE)
         self.addCleanup(self.client._core.release_and_close)
 
@@ -176,6 +241,8 @@ class Requests(unittest.TestCase):
         self.calls.append((path, body))
         if path == "/v1/sessions/renew":
             return response({"lost_tickets": self.lost})
+        if path == "/v1/watch":
+            return self.on_watch
         return self.on_put(body) if path == PUT else granting(path, body)
 
     def sent(self, wanted):
@@ -201,9 +268,21 @@ class Requests(unittest.TestCase):
         self.assertEqual(numbers, [first] * 3 + [last] * 2)
         self.assertTrue(first != last and 0 < first < 2**63)
 
+    def test_a_watch_that_lags_or_fails_causes_no_put_and_no_warning(self):
+        everything = Log(self, "")
+        listing = events(("listing", "", {}), ("listed", "1", {}))
+        for reply in (listing, problem(403, "not_allowed"), response("not found", 404)):
+            self.calls.clear()
+            self.on_watch = reply
+            with self.client.register("k", "v") as registration:
+                watch = registration._claim()._vacancy
+                until(lambda it=watch: it.is_closed or self.sent("/v1/sessions/renew") or self.sent("/v1/watch")[1:])
+                until_idle(registration)
+            self.assertEqual((len(self.sent(PUT)), everything.lines()), (1, []))
+
     def test_any_refusal_fails_the_first_put(self):
         self.on_put = lambda body: problem(409, "owned_by_other")
-        self.assertRaises(palisade.Refused, self.client.register("k", "v").acquire)
+        self.assertRaises(palisade.Refused, self.client.register, "k", "v")
         self.assertEqual(len(self.sent(PUT)), 1)
 
     def test_a_lost_ticket_that_is_not_current_is_only_released(self):

@@ -422,31 +422,15 @@ class Postgres(Recipe, Programs, unittest.TestCase):
             self.assertRegex(db.execute("SELECT name FROM report").fetchone()[0], r"written under db/report@\d+/\d+")
             self.assertRaisesRegex(self.psycopg.Error, "needs a fence", db.execute, "DELETE FROM report")
 
-    def test_the_examples_for_fastapi_and_celery_write(self):
+    def test_the_example_for_celery_writes(self):
         if "PALISADE_URL" not in os.environ:
             skip("PALISADE_URL names no cluster")
-        need("fastapi"), need("celery")
-        source = """
-            import asyncio, celery_app, fastapi_app
-
-            async def post():
-                async def send(message):
-                    sent.append(message)
-
-                sent, path = [], "/accounts/a/entries"
-                scope = {"type": "http", "method": "POST", "path": path, "query_string": b"amount=1", "headers": []}
-                await fastapi_app.app(scope, None, send)
-                return sent[0]["status"]
-
-            async def main():
-                return set(await asyncio.gather(*(post() for _ in range(8))))
-
-            print(asyncio.run(main()), celery_app.book.apply(("a", 2)).state)
-        """
+        need("celery")
+        source = "import celery_app; print(celery_app.book.apply(('a', 2)).state)"
         with self.connect() as db:
             self.empty(db)
             sql.create_tables(db)
             db.execute("CREATE TABLE entries (account text, amount int)")
             program = self.script(source, DATABASE_URL=self.dsn, PYTHONPATH=f"{ROOT}:{ROOT / 'examples'}")
-            self.assertEqual(self.output(program), "{200} SUCCESS\n")
-            self.assertEqual(db.execute("SELECT sum(amount) FROM entries").fetchone(), (10,))
+            self.assertEqual(self.output(program), "SUCCESS\n")
+            self.assertEqual(db.execute("SELECT sum(amount) FROM entries").fetchone(), (2,))

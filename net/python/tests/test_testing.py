@@ -11,7 +11,7 @@ from unittest import mock
 import palisade
 from palisade.testing import Cluster
 
-from .support import HOUR, PATIENCE, ROOT, WithCluster, elsewhere, in_thread, need, until
+from .support import HOUR, PATIENCE, ROOT, Server, WithCluster, elsewhere, granting, in_thread, need, until
 
 
 class Attached(WithCluster, unittest.TestCase):
@@ -73,6 +73,75 @@ class Temporary(WithCluster, unittest.TestCase):
         self.assertTrue(outside.valid and palisade.holds(self.key))
         self.assertRaises(palisade.Closed, client.get, self.a)
         self.assertEqual(list(folder.iterdir()), [])
+
+    def test_the_applications_clients_use_the_newest_fixture_and_return_afterwards(self):
+        real = Server(self, granting)
+        source = """
+            import asyncio, os, palisade, palisade.persistent
+            from palisade.testing import Cluster
+
+            real, other = os.environ["PALISADE_URL"], os.environ["OTHER"]
+            palisade.configure(owner="app")
+            clients = [palisade, palisade.Client(owner="app"), palisade.Client(other, owner="app")]
+            clients.append(palisade.persistent.Client(owner="app"))
+            tasks, held = palisade.aio.Client(), clients[1].lock("held", advisory=True).acquire()
+            for _ in range(2):
+                with Cluster() as cluster, cluster.as_default():
+                    clients += [palisade.Client(url, owner="app") for url in (None, real, os.environ["PALISADE_URL"])]
+                    for number, client in enumerate(clients):
+                        client.lock(f"test/{number}", advisory=True).acquire()
+                        assert cluster.client().describe(f"test/{number}").holders[0].owner == "app", number
+                    assert asyncio.run(tasks.is_locked("test/0"))
+                    assert palisade.Client(other).get("explicit") == "explicit"
+                    clients[1].close()
+            assert held.valid and clients[1].get("afterwards") == "afterwards"
+        """
+        self.output(self.script(source, PALISADE_URL=real.url, OTHER=Server(self, granting).url))
+        self.assertEqual({body.get("key") for _, body in real.requests} - {None}, {"held", "afterwards"})
+
+    def test_an_import_under_a_fixture_works_with_only_the_commands_variable(self):
+        with mock.patch.dict(os.environ, PALISADE_URL="", PALISADE_ENDPOINTS="127.0.0.1:1"), Cluster() as cluster:
+            with palisade.Client() as client:
+                client.set("k", "v")
+            self.assertEqual(cluster.client().get("k"), "v")
+
+    def test_an_open_watch_stays_with_its_cluster(self):
+        self.client = self.new_client(ttl=300)
+        with self.client.watch(self.key) as events:
+            self.assertIn("listed", (event.kind for event in events))
+            self.client.set(self.key, "real")
+            with Cluster() as cluster:
+                self.assertEqual(next(events).value, "real")
+                self.client.set(self.key, "test")
+                self.assertEqual(cluster.client().get(self.key), "test")
+
+    def test_a_lock_survives_an_interruption_and_an_interrupted_cluster_stops(self):
+        with Cluster() as cluster, cluster.as_default():
+            lock, impatient = self.lock(cluster.client(ttl=300, patience=HOUR)).acquire(), cluster.client(patience=0)
+            for order in (cluster.resume, cluster.interrupt, cluster.interrupt):
+                order()
+            self.assertRaises(palisade.Unavailable, impatient.get, "k")
+            cluster.resume()
+            self.assertEqual(palisade.describe(self.key).holders[0].epoch, lock.epoch)
+            cluster.interrupt()
+        self.assertRaisesRegex(palisade.Error, "a stopped cluster", cluster.resume)
+        with Cluster.attach(os.environ["PALISADE_URL"]) as attached:
+            self.assertRaisesRegex(palisade.Error, "an attached cluster", attached.interrupt)
+
+    def test_revoke_leaves_the_same_session_of_another_fixture_alone(self):
+        with Cluster() as first, Cluster() as second:
+            spared, revoked = (self.lock(cluster.client()).acquire() for cluster in (first, second))
+            first.interrupt()
+            second.revoke(self.key)
+            self.assertEqual((bool(spared.lost), bool(revoked.lost)), (False, True))
+
+    def test_a_program_that_cannot_interrupt_is_named(self):
+        old = self.folder() / "old"
+        old.write_text("""#!/bin/sh\necho '{"url":"http://127.0.0.1:1","endpoints":""}'\nexec cat 3>&1 >/dev/null\n""")
+        old.chmod(0o755)
+        with mock.patch.dict(os.environ, PALISADE_BIN=str(old)), Cluster() as cluster:
+            impatient = mock.patch("palisade.testing._PATIENCE", 0.05)(cluster.interrupt)
+            self.assertRaisesRegex(palisade.Error, "a current `palisade`", impatient)
 
     def test_a_test_run_that_is_killed_leaves_nothing(self):
         folder = self.folder()

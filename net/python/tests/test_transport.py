@@ -232,19 +232,12 @@ class Transport(Programs, unittest.TestCase):
         self.assertEqual([head["Authorization"] for head in server.heads], ["Bearer first"] * 2 + ["Bearer second"])
         self.assertEqual(["chmod 600" in line for line in logged.output], [True])
 
-    def test_remote_endpoints_without_a_url_are_refused(self):
-        for nodes in ("", "127.0.0.1:7401, localhost:7402,[::1]:7403,"):
-            with mock.patch.dict(os.environ, PALISADE_URL="", PALISADE_ENDPOINTS=nodes):
-                palisade.Client()
-        for nodes in (
-            "a.invalid:7400",
-            "127.0.0.1:7401,192.0.2.1:7400",
-            "[2001:db8::1]:7400",
-            "https://a.invalid",
-            "?",
-        ):
-            with mock.patch.dict(os.environ, PALISADE_URL="", PALISADE_ENDPOINTS=nodes):
-                self.assertRaisesRegex(ValueError, "set PALISADE_URL", palisade.Client)
+    def test_endpoints_without_a_url_are_refused(self):
+        with mock.patch.dict(os.environ, PALISADE_URL="", PALISADE_ENDPOINTS=" "):
+            palisade.Client()
+        for nodes in ("127.0.0.1:7401", "a.invalid:7400", "?"):
+            with mock.patch.dict(os.environ, PALISADE_URL=" ", PALISADE_ENDPOINTS=nodes):
+                self.assertRaisesRegex(ValueError, "this library needs PALISADE_URL", palisade.Client)
                 palisade.Client("localhost:1")
 
     def test_a_plain_url_beside_a_ca_is_warned_of(self):

@@ -86,7 +86,7 @@ final class Connection {
             var names = certificate.getSubjectAlternativeNames();
             if (names == null || names.stream().noneMatch(
                     name -> DNS_NAME.equals(name.get(0)) && matches(host, (String) name.get(1)))) {
-                throw new CertificateException("the certificate is not valid for the host name " + host);
+                throw new CertificateException("the certificate lacks " + host + " among its alternative names");
             }
         } catch (CertificateException e) {
             throw new SSLException(e.getMessage(), e);

@@ -231,10 +231,10 @@ def build(checkout: Path, built: Path, languages: set[str], peers: Path | None) 
         modules = ROOT / "node_modules"
         if not (modules / "typescript").exists():
             subprocess.run(["npm", "ci", "--ignore-scripts"], cwd=ROOT, stdout=sys.stderr, check=True)
-        options = ["--noCheck", "--declaration", "false", "--typeRoots", f"{modules}/@types", "--outDir", f"{built}"]
-        tsc = ["node", f"{modules}/typescript/bin/tsc", "--project", f"{checkout}/net/node", *options]
-        subprocess.run(tsc, stdout=sys.stderr, check=True)
-        (built / "package.json").write_text('{"type": "module"}')
+        shutil.copy(checkout / "package.json", built)
+        shutil.copytree(checkout / "net/node", built / "net/node", ignore=shutil.ignore_patterns("dist", "examples"))
+        (built / "node_modules").symlink_to(modules)
+        subprocess.run(["node", built / "net/node/build.mjs"], check=True)
     if "go" in languages:
         module = f"-modfile={shutil.copy(HERE / 'go.mod', built)}"
         shutil.copy(HERE / "go.sum", built)
@@ -263,7 +263,7 @@ class Workload:
         python = f"{peers}/python/bin/python" if peers else sys.executable
         classes = f"{column.built}:{peers}/java/{column.servers.system}/*" if peers else f"{column.built}"
         command = {
-            "node": ["node", f"{HERE}/workload.mjs", *words, f"{column.built}/index.js"],
+            "node": ["node", f"{HERE}/workload.mjs", *words, f"{column.built}/net/node/dist/index.js"],
             "go": [f"{column.built}/workload", *words],
             "java": [*JAVA, "-cp", f"{classes}:{column.built}/jars/*", "Workload", *words],
         }.get(row.language, [python, f"{HERE}/workload.py", *words, row.language])

@@ -22,6 +22,12 @@ function run(...args) {
 if (!existsSync(TSC)) run(process.env.npm_execpath, "ci", "--ignore-scripts", "--include=dev", "--no-dry-run");
 run(TSC, "-p", path("tsconfig.json"));
 run(TSC, "-p", path("tsconfig.cjs.json"));
+// The spare thread gets its code as a string, which survives the application's bundler.
+const { buildSync } = await import("esbuild");
+const thread = { entryPoints: [path("dist/spare-thread.js")], bundle: true, minify: true, platform: "node" };
+const [{ text }] = buildSync({ ...thread, write: false }).outputFiles;
+writeFileSync(path("dist/spare-source.js"), `export default ${JSON.stringify(text)};\n`);
+writeFileSync(path("dist/cjs/spare-source.js"), `module.exports = ${JSON.stringify(text)};\n`);
 writeFileSync(path("dist/cjs/package.json"), '{ "type": "commonjs" }\n');
 for (const [name, module] of Object.entries({ import: "index", "import-testing": "testing" })) {
   // `export *` would also export the names `__esModule` and `module.exports`.

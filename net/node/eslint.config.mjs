@@ -3,7 +3,7 @@ import { defineConfig } from "eslint/config";
 import ts from "typescript-eslint";
 
 export default defineConfig(
-  { ignores: ["dist"] },
+  { ignores: ["**/dist"] },
   js.configs.recommended,
   ts.configs.recommended,
   {
@@ -12,7 +12,7 @@ export default defineConfig(
     languageOptions: { parserOptions: { projectService: true, tsconfigRootDir: import.meta.dirname } },
   },
   {
-    files: ["test/**"],
+    files: ["test/**", "examples/**"],
     languageOptions: { globals: { AbortController: "readonly", AbortSignal: "readonly", URL: "readonly" } },
   },
 );

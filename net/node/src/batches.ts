@@ -4,15 +4,17 @@ import { BATCH, errorOf } from "./answers.js";
 import { ANSWER_MS, Attempt, Attempts, silenceOf, type Repeat } from "./attempts.js";
 import { now, setImmediate } from "./clock.js";
 import { isTooLarge, Miss } from "./errors.js";
-import { FALLBACK_MS, PLAIN_MAX, type Proxies } from "./proxies.js";
+import type { Proxies } from "./proxies.js";
 import { Queue } from "./queue.js";
 import type { Problem } from "./types.js";
-import { afterSilence, ignore } from "./waiting.js";
+import { afterSilence, detached, ignore } from "./waiting.js";
 
 const IN_FLIGHT_MAX = 2;
 /** Half of what a proxy accepts. A crowd then fills both places, so client and servers work at the same time. */
 const CALLS_MAX = 128;
 const BYTES_MAX = 128 << 10;
+/** How long batches stay smaller after one was too large. */
+const REDUCED_MS = 60_000;
 /** What a batch adds to the path and the body of a call. */
 const FRAMING_BYTES = '{"calls":[{"path":"","body":}]}'.length;
 
@@ -99,7 +101,7 @@ export class Batches {
   };
 
   get #hasPlace(): boolean {
-    return this.#flights.size < (this.isSerial ? 1 : this.proxies.isPlain ? PLAIN_MAX : IN_FLIGHT_MAX);
+    return this.#flights.size < (this.isSerial ? 1 : IN_FLIGHT_MAX);
   }
 
   /** A call with little time must not spend it behind requests to a silent proxy. */
@@ -111,7 +113,7 @@ export class Batches {
   #flushSoon(): void {
     if (this.#isDue || this.#releases.size + this.#others.size === 0) return;
     this.#isDue = true;
-    setImmediate(this.#flush);
+    detached(() => setImmediate(this.#flush));
   }
 
   readonly #flush = (): void => {
@@ -125,7 +127,7 @@ export class Batches {
   /** Takes the first call, and those after it that fit and are due on the same route. */
   #board(): Flight | undefined {
     const bytesMax = this.#reduced && now() < this.#reduced.until ? this.#reduced.bytes : BYTES_MAX;
-    let seats = this.isSerial || this.proxies.isPlain ? 1 : this.callsMax;
+    let seats = this.isSerial ? 1 : this.callsMax;
     let flight: Flight | undefined;
     for (const queue of [this.#releases, this.#others]) {
       for (let link = queue.first, next; link && seats > 0; link = next, seats--) {
@@ -167,7 +169,7 @@ export class Batches {
       if (riders.length > 1) await this.#sendBatch(flight);
       else call.succeeded(attempt, await this.proxies.send(flight, path, body, text));
     } catch (error) {
-      const isUnfit = riders.length > 1 && (this.proxies.fallsBackAt(error) || this.#shrinksAt(error, flight));
+      const isUnfit = riders.length > 1 && this.#shrinksAt(error, flight);
       for (const { call, attempt } of riders) {
         // A batch whose answer is too long has been carried out.
         if (error instanceof Miss && error.facts.status === 200) call.repeat.onDoubt?.();
@@ -196,7 +198,7 @@ export class Batches {
   /** Whether the batch or its answer was too large. */
   #shrinksAt(error: unknown, { bytes }: Flight): boolean {
     if (!isTooLarge(error)) return false;
-    this.#reduced = { bytes: bytes / 2, until: now() + FALLBACK_MS };
+    this.#reduced = { bytes: bytes / 2, until: now() + REDUCED_MS };
     return true;
   }
 }

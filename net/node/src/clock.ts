@@ -17,6 +17,11 @@ const monotonic = performance.now.bind(performance);
 let [readAt, wallLead, slept] = [-Infinity, 0, 0];
 let uptimeLead: number | undefined;
 
+/** Threads share the monotonic clock. A thread that passes another thread's result also counts the same suspends. */
+export function calibration(given?: number): number | undefined {
+  return (uptimeLead ??= given);
+}
+
 /** Milliseconds that never go back, and go on while the machine sleeps. */
 export function now(): number {
   const awake = monotonic();

@@ -14,19 +14,30 @@ const BYTES_MAX = 4 << 20;
 export interface Credential<T> {
   /** The last good content. */
   read(): T;
+  /** For the spare thread, which reloads a file itself, but cannot read a pipe again. */
+  readonly copy: { path?: string; text: string };
 }
+
+export type Copies = { [Name in keyof Credentials]: Credential<unknown>["copy"] };
 
 export interface Credentials {
   token?: Credential<string>;
   authorities?: Credential<SecureContext>;
 }
 
-export function fixedToken(text: string, source: string): Credential<string> {
-  const token = cleanToken(text, source);
-  return { read: () => token };
+export function credentialsFrom({ token, authorities }: Copies, log: Log): Credentials {
+  return {
+    token: token && (token.path ? tokenIn(token.path, log, token.text) : fixedToken(token.text, "the token")),
+    authorities: authorities && authoritiesIn(authorities.path!, log, contextOf(authorities.text)),
+  };
 }
 
-export function tokenIn(path: string, log: Log): Credential<string> {
+export function fixedToken(text: string, source: string): Credential<string> {
+  const token = cleanToken(text, source);
+  return { read: () => token, copy: { text } };
+}
+
+export function tokenIn(path: string, log: Log, known?: string): Credential<string> {
   const name = `the token file ${unhinted(path)}`;
   const parse = (text: string): string => {
     if (!isLeftOpen(path)) return cleanToken(text, name);
@@ -36,10 +47,10 @@ export function tokenIn(path: string, log: Log): Credential<string> {
         "In Kubernetes, set `defaultMode: 0440` and `fsGroup`. To accept the file, set PALISADE_OPEN_SECRETS=yes",
     );
   };
-  return new CredentialFile(path, name, parse, log);
+  return new CredentialFile(path, name, parse, log, known);
 }
 
-export function authoritiesIn(path: string, log: Log): Credential<SecureContext> {
+export function authoritiesIn(path: string, log: Log, known?: SecureContext): Credential<SecureContext> {
   const name = `the CA file ${unhinted(path)}`;
   const parse = (text: string): SecureContext => {
     const ca = text.trimStart();
@@ -49,7 +60,7 @@ export function authoritiesIn(path: string, log: Log): Credential<SecureContext>
         "hint: use a PEM file such as the cluster's ca.crt",
     );
   };
-  return new CredentialFile(path, name, parse, log);
+  return new CredentialFile(path, name, parse, log, known);
 }
 
 function cleanToken(text: string, source: string): string {
@@ -101,8 +112,14 @@ class CredentialFile<T> implements Credential<T> {
     readonly name: string,
     readonly parse: (text: string) => T,
     readonly log: Log,
+    known?: T,
   ) {
+    this.#content = known;
     this.read();
+  }
+
+  get copy(): Credential<T>["copy"] {
+    return { path: this.path, text: textOf(this.#bytes!, this.name).trim() };
   }
 
   read(): T {

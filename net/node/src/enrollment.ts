@@ -11,11 +11,14 @@ import { Tenure } from "./grant.js";
 import type { Log } from "./log.js";
 import type { Session } from "./session.js";
 import type { Sessions } from "./sessions.js";
-import { atMost, backoff, ignore, onAbort, pause, throwIfAborted, Trigger } from "./waiting.js";
+import { atMost, backoff, detached, ignore, onAbort, pause, throwIfAborted, Trigger } from "./waiting.js";
+import { members, refusalOf } from "./watch.js";
 import { writeAsOwner } from "./writes.js";
 
 /** The refusals which say that the key is another session's, or a lasting key. */
 const FOREIGN: unknown[] = ["owned_by_other", "class_mismatch"];
+/** How many registrations of a client watch their keys, because each watch is a connection. */
+const WATCHES_MAX = 16;
 
 interface Put {
   session: Session;
@@ -37,6 +40,9 @@ export class Enrollment extends Tenure {
   #unfollow = ignore;
   #isRestoring = false;
   #hasWarned = false;
+  #hasWatched = false;
+  /** Aborts if the watch shows the key absent after the latest attempt to restore it has begun. */
+  #vacated = new Trigger();
 
   constructor(
     key: string,
@@ -69,7 +75,7 @@ export class Enrollment extends Tenure {
       throw error instanceof LostError && this.isHeld && !this.stop.aborted ? inDoubt(error) : error;
     } finally {
       forget();
-      void this.#restore();
+      void detached(() => this.#restore());
     }
   }
 
@@ -124,9 +130,26 @@ export class Enrollment extends Tenure {
     }
     this.#acknowledged?.session.forget(this.#acknowledged.ticket);
     [this.#acknowledged, this.#owners] = [put, new Set([session])];
+    if (!this.#hasWatched && this.sessions.watching < WATCHES_MAX) detached(() => this.#watch(session)).catch(ignore);
     if (!this.#hasWarned || put.displaced.aborted) return;
     this.#hasWarned = false;
     this.log.info(`${quoted(this.key)} is registered again`);
+  }
+
+  /** A watch can lag, so an early renewal decides whether the key was lost. After a refusal, the regular ones do. */
+  async #watch({ proxies }: Session): Promise<void> {
+    const { key, sessions, stop } = this;
+    this.#hasWatched = true;
+    sessions.watching++;
+    try {
+      for await (const keys of members(proxies, { key, signal: this.#over, isBackground: true }, stop, refusalOf)) {
+        if (keys.has(key)) continue;
+        this.#vacated.abort();
+        this.#acknowledged!.session.renewNow(now() + OUTAGE_MS).catch(ignore);
+      }
+    } finally {
+      sessions.watching--;
+    }
   }
 
   /** Whether the cluster may lack the key or its latest value, and the client is to put it again. */
@@ -140,6 +163,7 @@ export class Enrollment extends Tenure {
     if (this.#isRestoring) return;
     this.#isRestoring = true;
     for (let rounds = 0; this.#isDue; ) {
+      this.#vacated = new Trigger();
       const put = this.writes.then(() => (this.#isDue ? this.put(this.#latest!, now() + OUTAGE_MS, this.stop) : null));
       this.writes = put.catch(ignore);
       try {
@@ -148,7 +172,7 @@ export class Enrollment extends Tenure {
         const isRefused = problemOf(error) !== undefined;
         if (isRefused) this.#warn((error as Error).message);
         const ms = isRefused ? this.#acknowledged!.session.ttlMs / 3 : backoff(rounds++);
-        await pause(ms, [this.#over, this.stop]).catch(ignore);
+        await pause(ms, [this.#over, this.stop, this.#vacated]).catch(ignore);
       }
     }
     this.#isRestoring = false;

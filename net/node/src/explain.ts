@@ -9,7 +9,7 @@ import { now } from "./clock.js";
 import { Miss } from "./errors.js";
 import type { Lock } from "./held.js";
 import type { Session } from "./session.js";
-import { afterSilence, ignore, onAbort, pause, type Trigger } from "./waiting.js";
+import { afterSilence, detached, ignore, onAbort, pause, type Trigger } from "./waiting.js";
 
 /** How old a wait must be, and the pause between two reviews. */
 const DELAY_MS = 1000;
@@ -52,7 +52,7 @@ export class Explainer {
 
   add(call: object, wait: Wait): void {
     this.#waits.set(call, wait);
-    if (!this.#isRunning) void this.#run(wait.session.proxies.closed);
+    if (!this.#isRunning) void detached(() => this.#run(wait.session.proxies.closed));
   }
 
   forget(call: object): void {

@@ -4,6 +4,7 @@ import type { Claim } from "./claim.js";
 import { now } from "./clock.js";
 import { lossOf, LostError } from "./errors.js";
 import type { Session } from "./session.js";
+import type { Visit } from "./telemetry.js";
 import type { Note } from "./types.js";
 import { after, ignore, Trigger } from "./waiting.js";
 
@@ -72,6 +73,8 @@ export class Grant extends Tenure {
   takenOver?: Set<unknown>;
   #maxHoldEnd?: number;
   #cancelMaxHold = ignore;
+  #visit?: Visit;
+  #isWork = false;
 
   constructor(
     readonly claim: Claim,
@@ -80,6 +83,21 @@ export class Grant extends Tenure {
   ) {
     super(claim.key, stop, claim.session, claim.taken, mode);
     this.note = claim.answer.note;
+  }
+
+  /** Marks the grant of a lock or a job. Others are not traced, and pass on if the event loop is blocked. */
+  beginWork(visit?: Visit): void {
+    [this.#isWork, this.#visit] = [true, visit];
+    visit?.granted(this.claim.answer);
+    this.session.addHold();
+  }
+
+  /** Keeps the session through a blocked event loop a while longer, but still only for the longest hold. */
+  async outlast(work: Promise<void>): Promise<void> {
+    const [{ lease }, end] = [this.session, this.#maxHoldEnd ?? Infinity];
+    lease.addLimit(end);
+    lease.countHolds(1);
+    await work.finally(() => (lease.countHolds(-1), lease.removeLimit(end)));
   }
 
   override remainingMs(): number {
@@ -94,6 +112,9 @@ export class Grant extends Tenure {
     if (!super.leave()) return false;
     const { key, session, taken } = this;
     this.#cancelMaxHold();
+    if (this.#isWork) session.lease.countHolds(-1);
+    if (this.#maxHoldEnd !== undefined) session.lease.removeLimit(this.#maxHoldEnd);
+    this.#visit?.end(taken.aborted || session.lost.aborted ? "lost" : "released");
     if (this.siblings?.get(key) === this) this.siblings.delete(key);
     session.queues.move(this.claim.position, "left");
     // A lost session names all its keys in one warning of its own.
@@ -108,8 +129,10 @@ export class Grant extends Tenure {
   }
 
   startMaxHold(maxHoldMs?: number): void {
-    if (maxHoldMs === undefined) return;
+    // A grant that is already lost may have had its last `leave`, which removes the limit.
+    if (maxHoldMs === undefined || this.remainingMs() === 0) return;
     const end = (this.#maxHoldEnd = now() + maxHoldMs);
+    this.session.lease.addLimit(end);
     // A timer can fire a moment before the clock shows its time.
     const watch = (): void => {
       if (this.remainingMs() > 0) this.#cancelMaxHold = after(Math.ceil(end - now()), watch);

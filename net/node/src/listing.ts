@@ -1,12 +1,12 @@
 // Lists keys as of one moment of each shard. Pages are separate reads, so a watch lists the keys if the pages differ.
 
 import { OUTAGE_MS } from "./attempts.js";
-import { type Miss, quoted, RefusedError } from "./errors.js";
+import { quoted, RefusedError } from "./errors.js";
 import { serializable } from "./json.js";
 import type { Proxies } from "./proxies.js";
 import type { Item, KeyEvent, ReadOptions } from "./types.js";
 import { afterSilence, onAbort, throwIfAborted, Trigger } from "./waiting.js";
-import { batches, hasValue } from "./watch.js";
+import { batches, hasValue, refusalOf } from "./watch.js";
 
 export interface Page {
   items: Item[];
@@ -72,13 +72,6 @@ async function listByWatch(proxies: Proxies, prefix: string, options: ReadOption
     cancel();
     forget();
   }
-}
-
-/** An ordinary watch outlasts a gateway that blocks it and a proxy that is full, but a list has its pages. */
-function refusalOf(miss: Miss): Error {
-  const { status, code } = miss.facts;
-  const isRefused = status !== undefined || code === "too_many_requests";
-  return isRefused ? new RefusedError({ status: status ?? 503, code: "refused", detail: miss.message }) : miss;
 }
 
 function apply(items: Map<string, Item>, event: KeyEvent): void {

@@ -11,6 +11,7 @@ import type { Log } from "./log.js";
 import { checkReentry } from "./reentry.js";
 import type { Sessions } from "./sessions.js";
 import { deadlineOf } from "./settings.js";
+import { Visit } from "./telemetry.js";
 import type { LockAllOptions } from "./types.js";
 import { throwIfAborted, type Trigger } from "./waiting.js";
 
@@ -52,7 +53,7 @@ export class Locks {
   }
 
   async #take(key: string, options: Options, stop: Trigger, earlier?: readonly Lock[]): Promise<Lock> {
-    const { resource, advisory, shared, of, quarantine, holder, maxHoldMs, signal } = options;
+    const { resource, advisory, shared, of, quarantine, holder, timeoutMs, maxHoldMs, signal } = options;
     const own = holder?.grantOf(key);
     if (own) {
       throwIfAborted([signal, stop]);
@@ -60,7 +61,16 @@ export class Locks {
       return new Lock(own, this.keys, signal);
     }
     const fields = { key, resource, advisory: advisory || undefined, shared, of, quarantine: quarantine || undefined };
-    const grant = new Grant(await claim(this.sessions, ACQUIRE, fields, options, stop, earlier), fields);
+    const visit = Visit.begin("lock", key, of !== undefined);
+    const wait = { timeoutMs, signal, visit };
+    let grant: Grant;
+    try {
+      grant = new Grant(await claim(this.sessions, ACQUIRE, fields, wait, stop, earlier), fields);
+    } catch (error) {
+      visit?.failed(error, [signal, stop]);
+      throw error;
+    }
+    grant.beginWork(visit);
     const { of: size, conflict } = grant.claim.answer;
     if (conflict) this.log.warnOfConflict(key, conflict);
     if (size) this.log.warn(`pool ${quoted(key)} has size ${size}, not the requested ${of}`);

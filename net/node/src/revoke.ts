@@ -1,5 +1,6 @@
 // Takes a key away from its holders, for the tests of applications.
 
+import { fixtures, overlap } from "./ambient.js";
 import { OUTAGE_MS } from "./attempts.js";
 import { now } from "./clock.js";
 import { problemOf, quoted, RefusedError } from "./errors.js";
@@ -29,6 +30,12 @@ export async function revoke(proxies: Proxies, key: string): Promise<void> {
     if (holders.length === 0 || page.holding === page.holders.length) break;
   }
   // Over HTTP, only a renewal reports the loss.
-  const affected = liveSessions().filter((it) => sessionIds.has(it.id) && it.proxies.cluster.id === proxies.cluster.id);
+  const affected = liveSessions().filter((it) => sessionIds.has(it.id) && isSameCluster(it.proxies, proxies));
   await Promise.allSettled(affected.map((session) => session.renewNow(now() + OUTAGE_MS)));
+}
+
+/** All temporary clusters have one ID, so only their addresses tell them apart. */
+function isSameCluster({ cluster, settings: { endpoints } }: Proxies, ours: Proxies): boolean {
+  if (overlap(endpoints, ours.settings.endpoints)) return true;
+  return cluster.id === ours.cluster.id && !fixtures.running.some((other) => overlap(endpoints, other.endpoints));
 }

@@ -123,7 +123,7 @@ export class Routes {
   /** How many real answers have arrived, and how many had at the last warning that the cluster is unreachable. */
   answers = 0;
   #warnedAt?: number;
-  readonly #settings: Settings;
+  readonly #settings: Pick<Settings, "log" | "advice">;
   /** Where calls begin. */
   #preferred: Route;
   #serving?: Route;
@@ -132,7 +132,7 @@ export class Routes {
   /** The level at which the present outage is in the log. */
   #outage?: "info" | "warn";
 
-  constructor(settings: Settings) {
+  constructor(settings: Pick<Settings, "endpoints" | "log" | "advice">) {
     this.#settings = settings;
     this.sites = settings.endpoints.map((endpoint) => new Site(endpoint));
     this.#preferred = this.all[0]!;

@@ -7,12 +7,13 @@ import { now, timersAreFake } from "./clock.js";
 import { authoritiesIn, fixedToken, tokenIn, type Credentials } from "./credentials.js";
 import { misconfigured, quoted, unhinted } from "./errors.js";
 import { Log } from "./log.js";
+import { untraced } from "./telemetry.js";
 import type { ClientOptions } from "./types.js";
 
 const DEV_URLS = "127.0.0.1:7701,127.0.0.1:7702,127.0.0.1:7703";
 
 /** The option of the clients of a test cluster. */
-export const IGNORES_ENVIRONMENT = Symbol("ignores the environment");
+export const IGNORES_ENVIRONMENT = Symbol.for("palisade.ignoresEnvironment");
 
 export interface Endpoint {
   url: string;
@@ -35,6 +36,8 @@ export interface Settings extends Credentials {
   log: Log;
   /** What to tell the user if nothing answers, unless it is the usual advice. */
   advice?: string;
+  /** Each request is sent through this. The spare thread has no OpenTelemetry. */
+  untraced: typeof untraced;
 }
 
 /** JavaScript has no compiler to find `timeout` for `timeoutMs`, which would wait for ever. */
@@ -73,7 +76,7 @@ export function resolveSettings(options: ClientOptions): Settings {
     throw new TypeError(`closeGraceMs must be at least 0 milliseconds, not ${closeGraceMs}`);
   }
   const [log, url] = [new Log(options.logger), options.url ?? variable(options, "PALISADE_URL")];
-  const endpoints = parseUrls(url ?? defaultUrl(variable(options, "PALISADE_ENDPOINTS") ?? ""));
+  const endpoints = parseUrls(url ?? defaultUrl(options));
   if (tied && !endpoints.some(isUnix)) {
     throw misconfigured("a tied client needs a proxy on this host; hint: add the proxy's unix:/PATH URL");
   }
@@ -86,17 +89,15 @@ export function resolveSettings(options: ClientOptions): Settings {
   const advice = url === undefined ? "start `palisade dev`, or set PALISADE_URL" : undefined;
   const pin = pinOf(options);
   const holding = (variable(options, "PALISADE_HOLDING") ?? "").split("\n").filter(isFence).reverse();
-  const credentials = credentialsOf(options, endpoints, log);
-  return { endpoints, ttlMs, closeGraceMs, owner, tied, trackCallers, pin, holding, log, advice, ...credentials };
+  const transport = { endpoints, pin, untraced, ...credentialsOf(options, endpoints, log) };
+  return { ttlMs, closeGraceMs, owner, tied, trackCallers, holding, log, advice, ...transport };
 }
 
-/** A program that is meant for a remote cluster must not take its locks from a local `palisade dev`. */
-function defaultUrl(nodes: string): string {
-  const urls = nodes.match(/[^\s,]+/g)?.map((node) => `http://${node}`) ?? [];
-  if (urls.every((url) => URL.canParse(url) && isLoopback(hostOf(new URL(url))))) return DEV_URLS;
+/** A program that is meant for another cluster must not take its locks from `palisade dev`. */
+function defaultUrl(options: ClientOptions): string {
+  if (variable(options, "PALISADE_ENDPOINTS") === undefined) return DEV_URLS;
   throw misconfigured(
-    "PALISADE_ENDPOINTS names a remote cluster, but this client has no URL; " +
-      "hint: set PALISADE_URL to the address of that cluster's HTTP API",
+    "PALISADE_ENDPOINTS is set, but this library needs PALISADE_URL; hint: set PALISADE_URL to the URL of the HTTP API",
   );
 }
 

@@ -3,13 +3,15 @@
 import { OUTAGE_MS } from "./attempts.js";
 import { claim, ONCE, type Claim } from "./claim.js";
 import { now } from "./clock.js";
-import { quoted, UnavailableError } from "./errors.js";
+import { GivenUpError, quoted, UnavailableError } from "./errors.js";
+import { Grant } from "./grant.js";
 import { Outage } from "./outage.js";
 import type { Proxies } from "./proxies.js";
 import type { Sessions } from "./sessions.js";
 import { deadlineOf } from "./settings.js";
 import { jobHeader, resolveSlot } from "./slots.js";
-import type { OnceOptions } from "./types.js";
+import { Visit } from "./telemetry.js";
+import type { OnceOptions, RunRecord } from "./types.js";
 import { pause, type Trigger } from "./waiting.js";
 
 const TIMEOUT_MS = 3_600_000;
@@ -35,6 +37,7 @@ export class Turn {
   readonly #calledAt = now();
   readonly #timeoutMs: number;
   readonly #outage: Outage | undefined;
+  readonly #visit: Visit | undefined;
 
   constructor(
     readonly sessions: Sessions,
@@ -49,12 +52,24 @@ export class Turn {
     }
     this.#timeoutMs = deadlineOf(timeoutMs) === Infinity ? TIMEOUT_MS_MAX : timeoutMs;
     this.#outage = timeoutMs > 0 ? new Outage(proxies, key) : undefined;
+    this.#visit = Visit.begin("job", key);
   }
 
-  async take(): Promise<{ slot: string; turn: Claim }> {
+  /** There is no grant if the slot is done. */
+  async take(): Promise<{ slot: string; grant?: Grant; record?: RunRecord }> {
     try {
       const occurrence = await this.#occurrence();
-      return { slot: occurrence.slot, turn: await this.#claim(occurrence) };
+      const [{ slot }, turn] = [occurrence, await this.#claim(occurrence)];
+      const { state, run: record } = turn.answer;
+      if (state === "given_up") throw new GivenUpError(this.key, slot, record);
+      const grant = state === "done" ? undefined : new Grant(turn);
+      if (grant) grant.beginWork(this.#visit);
+      else this.#visit?.end("done");
+      grant?.startMaxHold(this.options.maxHoldMs);
+      return { slot, grant, record };
+    } catch (error) {
+      this.#visit?.failed(error, [this.options.signal, this.closed]);
+      throw error;
     } finally {
       this.#outage?.end();
     }
@@ -97,7 +112,7 @@ export class Turn {
     const deadline = Math.min(now(), this.#calledAt + OUTAGE_MS) + this.#timeoutMs;
     const left = (): number => Math.max(deadline - now(), 0);
     const ask = (tries: number): Promise<Claim> => {
-      const wait = { timeoutMs: left(), signal, outage: this.#outage };
+      const wait = { timeoutMs: left(), signal, outage: this.#outage, visit: this.#visit };
       return claim(sessions, ONCE, { key, ...occurrence, tries }, wait, closed);
     };
     let turn = await ask(retryAfterMs > 0 ? Math.min(most, 1) : most);

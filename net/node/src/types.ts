@@ -9,7 +9,7 @@ export interface ClientOptions {
   /**
    * The URLs of proxies or nodes, as an array or a comma-separated string. Each URL is `http://HOST:PORT`,
    * `https://HOST:PORT` or `unix:/PATH`. An HTTP or HTTPS URL can end with a path prefix. The default is `PALISADE_URL`
-   * or, if that variable is not set, the ports of `palisade dev`.
+   * or, if neither that variable nor `PALISADE_ENDPOINTS` is set, the ports of `palisade dev`.
    */
   url?: string | readonly string[] | undefined;
   /**

@@ -2,7 +2,7 @@
 
 import { errorOf, isProblem } from "./answers.js";
 import { ATTEMPTS_MIN, type Attempt } from "./attempts.js";
-import { Miss, problemOf } from "./errors.js";
+import { Miss, problemOf, RefusedError } from "./errors.js";
 import { EventParser, type ServerEvent } from "./events.js";
 import { decode, parse, serializable } from "./json.js";
 import type { Proxies } from "./proxies.js";
@@ -27,6 +27,13 @@ export interface Request {
 
 /** Can turn the failure of an attempt, which would be retried, into an error that ends the watch. */
 type Judge = (miss: Miss) => Error;
+
+/** An ordinary watch outlasts a gateway that blocks it and a proxy that is full. This judge is for an optional one. */
+export function refusalOf(miss: Miss): Error {
+  const { status, code } = miss.facts;
+  const isRefused = status !== undefined || code === "too_many_requests";
+  return isRefused ? new RefusedError({ status: status ?? 503, code: "refused", detail: miss.message }) : miss;
+}
 
 /** Where a watch stands, over all its streams. */
 class Position {
@@ -141,6 +148,7 @@ export async function* members(
   proxies: Proxies,
   request: Request,
   closed: Trigger,
+  judge?: Judge,
 ): AsyncGenerator<Map<string, string>, void> {
   let view = new Map<string, string>();
   /** What has come since the last cursor. It may be half of a write, or half of a listing. */
@@ -148,7 +156,7 @@ export async function* members(
   let [isListing, changed] = [false, false];
   // A new stream repeats an unfinished write, but the cursor of another shard's change can come first.
   const onStream = (): void => staged.clear();
-  for await (const batch of batches(proxies, { ...request, onStream }, closed)) {
+  for await (const batch of batches(proxies, { ...request, onStream }, closed, judge)) {
     for (const event of batch) {
       if (event.type === "listing") {
         view = new Map();

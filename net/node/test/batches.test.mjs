@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 
-import { ADVISORY, clientOf, gate, mock, NOT_FOUND, READ, silent, suspend, SUSPENDS, times } from "./support.mjs";
+import { ADVISORY, BLOCKING, clientOf, gate, mock, READ, recorder, silent, times, until } from "./support.mjs";
 
 /** A client that has a session, at a proxy that has forgotten its requests so far. */
 async function started(t, proxy, url = proxy.url) {
@@ -155,17 +155,16 @@ test("batches stay within the size that a proxy takes, and shrink for a load bal
   }
 });
 
-test("a proxy without batches gets plain requests for a minute, and has not failed", SUSPENDS, async (t) => {
-  for (const batch of NOT_FOUND) {
-    const [old, other] = [await mock(t, { batch }), await mock(t)];
-    const [client] = await started(t, old, [old.url, other.url]);
-    const cycles = () => Promise.all(times(20, (n) => client.lock(`k${n}`, ADVISORY, () => {})));
-    await cycles();
-    await cycles();
-    assert.equal(sizes(old).length, 1);
-    suspend(60);
-    await cycles();
-    assert.deepEqual([sizes(old).length, other.seen.map(({ path }) => path)], [2, ["cluster/id"]]);
-    assert.ok(old.seen.every(({ path, socket }) => path === "cluster/id" || !socket.destroyed));
+test("a gateway that blocks batches is named in the log, and gets no plain requests instead", async (t) => {
+  for (const batch of BLOCKING) {
+    const [proxy, logger] = [await mock(t, { batch }), recorder()];
+    const client = clientOf(t, { url: proxy.url, logger });
+    await client.lock("first", ADVISORY);
+    const stop = new AbortController();
+    const calls = Promise.allSettled(times(5, () => client.get("k", { signal: stop.signal })));
+    await until(() => logger.lines.warn.some((line) => /^\/v1\/batch got status 40[345]; hint/.test(line)));
+    stop.abort();
+    assert.ok((await calls).every(({ status }) => status === "rejected"));
+    assert.deepEqual(proxy.bodies("keys/get"), []);
   }
 });

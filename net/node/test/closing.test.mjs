@@ -161,14 +161,6 @@ describe("with open blocks", { concurrency: true }, () => {
     }
   });
 
-  test("the end of a fixture frees locks that were never released", async (t) => {
-    const { proxy, freed } = await scene(t);
-    const fixture = attach(proxy.url, { closeGraceMs: HOUR_MS });
-    await fixture.client().lockAll(["a", "b"], ADVISORY);
-    await fixture.stop();
-    assert.deepEqual(freed(), ["sessions/close"]);
-  });
-
   test("an elected leader that loops on `valid` notices a close, and can still write", async (t) => {
     const { client, proxy } = await scene(t);
     const call = BLOCKS.elect(client, async (leader) => {
@@ -274,4 +266,13 @@ describe("with open blocks", { concurrency: true }, () => {
     await program(source, { PALISADE_URL: proxy.url });
     assert.deepEqual(freed(), ["release", "sessions/close"]);
   });
+});
+
+// This runs alone, because a fixture would get the calls of the other tests' clients.
+test("the end of a fixture frees locks that were never released", async (t) => {
+  const { proxy, freed } = await scene(t);
+  const fixture = attach(proxy.url, { closeGraceMs: HOUR_MS });
+  await fixture.client().lockAll(["a", "b"], ADVISORY);
+  await fixture.stop();
+  assert.deepEqual(freed(), ["sessions/close"]);
 });

@@ -218,6 +218,7 @@ const operations = {
     if (!signal.aborted) await once(signal, "abort");
   },
   release: ({ name }) => held.get(name).release(),
+  stall: ({ ms }) => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms),
   set_note: ({ name, value }) => held.get(name).setNote(value),
   proclaim: ({ name, value }) => held.get(name).proclaim(value),
   leader: async ({ key }) => ({ value: (await client.leader(key))?.value ?? null }),

@@ -52,9 +52,10 @@ describe("a program", { concurrency: true }, () => {
     assert.equal(await program(`${LOCK} console.log(lock.fence);`, { PALISADE_URL: proxy.url }), "k@1/1");
   });
 
-  test("lives while it waits for the end of a lock, which a blocked event loop brings", async (t) => {
-    const proxy = await mock(t);
-    const source = `${LOCK.replace("3_600_000", "1500")}
+  test("lives while it waits for the end of a leadership, which a blocked event loop brings", async (t) => {
+    const proxy = await mock(t, { "elections/campaign": granted });
+    const source = `${START.replace("3_600_000", "1500")}
+      const lock = await client.elect("k");
       const ended = lock.ended();
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, lock.remainingMs + 1);
       console.log(lock.valid);

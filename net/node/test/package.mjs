@@ -15,6 +15,14 @@ import { examples, folder, granted, mock, ROOT, run } from "./support.mjs";
 
 const POSTGRES = "/usr/lib/postgresql";
 const USE = `new Client().lock("k", { advisory: true }, (lock) => console.log(lock.fence));`;
+/** Blocks the event loop until the lease is extended or lost, and tells which. */
+const BLOCKED = `new Client({ ttlMs: 8000 }).lock("k", { advisory: true }, (lock) => {
+    for (let before = Infinity; lock.remainingMs <= before && lock.valid; ) {
+      before = lock.remainingMs;
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20);
+    }
+    return lock.valid;
+  })`;
 /** Prints the exports, and marks any that differ between `require` and `import`. */
 const BOTH = `const required = createRequire(import.meta.url)("palisade-client");
   const names = Object.keys({ ...required, ...imported }).sort();
@@ -34,7 +42,7 @@ async function install(t, project, source) {
   await npmInstall(project, source);
   assert.deepEqual(
     readdirSync(join(project, "node_modules")).filter((name) => name[0] !== "."),
-    ["palisade-client"],
+    ["@opentelemetry", "palisade-client"],
   );
   const files = readdirSync(join(project, "node_modules/palisade-client"), { recursive: true });
   const own = /^(package\.json|README\.md|LICENSE-\w+|docs(\/clients(\/(node|contract)\.md)?)?|net(\/node(\/dist(\/.*)?)?)?)$/;
@@ -111,6 +119,11 @@ async function passesInJest(project, node) {
       });
     });
 
+    test("a blocked event loop keeps its lock, also under fake timers", async () => {
+      jest.useFakeTimers();
+      expect(await ${BLOCKED}).toBe(true);
+    });
+
     test("fake timers from the start stop no renewal", async () => {
       jest.useFakeTimers();
       jest.resetModules();
@@ -133,9 +146,27 @@ async function passesInJest(project, node) {
 
 async function bundles(project, node) {
   const { build } = createRequire(join(project, "use.cjs"))("esbuild");
+  const source = `import { Client } from "palisade-client"; ${BLOCKED}.then(console.log);`;
+  writeFileSync(join(project, "blocked.mjs"), source);
   for (const [format, outfile] of Object.entries({ esm: "bundle.mjs", cjs: "bundle.cjs" })) {
-    await build({ absWorkingDir: project, entryPoints: ["use.mjs"], bundle: true, platform: "node", format, outfile });
-    assert.equal(await node(outfile), "k@1/1");
+    const options = { bundle: true, minify: true, platform: "node", format, outfile };
+    await build({ absWorkingDir: project, entryPoints: ["blocked.mjs"], ...options });
+    assert.equal(await node(outfile), "true");
+  }
+}
+
+/** Each tool mocks another service, and lets the client's requests pass. */
+async function passesUnderMocks(project, node) {
+  const nock = `import nock from "nock"; nock("http://api.invalid").get("/").reply(200); const end = nock.restore;`;
+  const msw = `import { setupServer } from "msw/node"; const server = setupServer();
+    server.listen({ onUnhandledFrame: "bypass" }); const end = () => server.close();`;
+  for (const tool of [nock, msw]) {
+    const source = `import { Client } from "palisade-client"; ${tool}
+      const client = new Client();
+      const cycle = () => client.lock("k", { advisory: true }, (lock) => console.log(lock.fence));
+      await cycle(); await cycle(); await end(); await cycle();`;
+    writeFileSync(join(project, "mocked.mjs"), source);
+    assert.equal(await node("mocked.mjs"), "k@1/1\nk@1/1\nk@1/1");
   }
 }
 
@@ -172,22 +203,18 @@ async function fencesPostgres(t, project) {
   };
   const proxy = await mock(t, { "locks/acquire": acquire });
   const [variables, stop] = await postgres(t, programs);
-  const env = { ...process.env, ...variables, PALISADE_URL: proxy.url, PORT: "0" };
-  writeFileSync(join(project, "service.mjs"), example('"pg"'));
-  const service = spawn(process.execPath, ["service.mjs"], { cwd: project, env, stdio: ["pipe", "pipe", "inherit"] });
+  const env = { ...process.env, ...variables, PALISADE_URL: proxy.url };
+  writeFileSync(join(project, "write.mjs"), example('"pg"'));
   try {
     const psql = (sql) => run(join(programs, "psql"), ["-XAtc", sql], { env });
-    const url = `http://127.0.0.1:${(await lineWith(service.stdout, "listening")).split(" ").at(-1)}`;
     await psql(readFileSync(join(ROOT, "net/python/palisade/postgres.sql"), "utf8"));
     await psql("CREATE TABLE report (name text, body text); INSERT INTO report VALUES ('daily', 'old')");
     await psql("SELECT palisade_protect_table('report', 'db/report')");
-    const post = async (body) => (await globalThis.fetch(url, { method: "POST", body })).status;
-    assert.deepEqual([await post("new"), await post("stale")], [200, 503]);
+    const write = (body) => run(process.execPath, ["write.mjs", body], { cwd: project, env });
+    await write("new");
+    await assert.rejects(write("stale"), /superseded/);
     assert.equal(await psql("SELECT body FROM report"), "new");
-    service.kill();
-    assert.deepEqual(await once(service, "exit"), [0, null]);
   } finally {
-    service.kill("SIGKILL");
     await stop();
   }
 }
@@ -195,17 +222,19 @@ async function fencesPostgres(t, project) {
 test("the tarball of a fresh clone holds only the client, and works from modules and CommonJS", async (t) => {
   const [clone, project] = [folder(t), folder(t)];
   for (const path of ["package.json", "package-lock.json", "docs/clients", "net/node"]) {
-    cpSync(join(ROOT, path), join(clone, path), { recursive: true, filter: (from) => !from.endsWith("/dist") });
+    const filter = (from) => !/\/(dist|examples)$/.test(from);
+    cpSync(join(ROOT, path), join(clone, path), { recursive: true, filter });
   }
   const pack = ["pack", "--silent", "--prefer-offline", "--pack-destination", project];
   const tarball = await run("npm", pack, { cwd: clone });
   const node = await install(t, project, `./${tarball}`);
   await npmInstall(project, "typescript@7.1.2");
   await t.test("and from TypeScript, with its strictest settings", () => compiles(project, node));
-  await npmInstall(project, "jest@30.5.2", "esbuild@0.28.2", "pg@8.23.1");
+  await npmInstall(project, "jest@30.5.2", "esbuild@0.28.2", "pg@8.23.1", "nock@15.0.7", "msw@3.0.13");
   await t.test("and in Jest, with fake timers", () => passesInJest(project, node));
+  await t.test("and under nock and msw", () => passesUnderMocks(project, node));
   await t.test("and in a bundle", () => bundles(project, node));
-  await t.test("and in the manual's service, whose stale write is rejected", (t) => fencesPostgres(t, project));
+  await t.test("and in the manual's program, whose stale write is rejected", (t) => fencesPostgres(t, project));
 });
 
 test("the repository installs by its git URL", async (t) => {

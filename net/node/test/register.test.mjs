@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import { clientOf, CLUSTER, fresh, gate, mock, post, recorder, relay, restorable, silent, until } from "./support.mjs";
+import { BLOCKING, clientOf, CLUSTER, fresh, gate, mock, post, recorder, relay, restorable } from "./support.mjs";
+import { silent, times, until } from "./support.mjs";
 
 const TTL_MS = 3000;
 const refusal = (code, status = 409) => ({ status, code });
@@ -59,6 +60,26 @@ describe("in a cluster, a registration", { ...CLUSTER, concurrency: true }, () =
       await until(() => logger.lines.info.filter((line) => line.includes(key)).length === round);
       assert.deepEqual([await stored(), warningsOf(logger, key).length], [`latest ${round}`, round]);
     }
+  });
+
+  test("returns without a regular renewal when a newer instance has come and gone", async (t) => {
+    const [way, logger, key, other] = [await relay(t), recorder(), fresh(), clientOf(t, { logger: recorder() })];
+    await clientOf(t, { url: way.url, ttlMs: 300_000, logger }).register(key, "old");
+    for (const round of [1, 2, 3]) {
+      await (await other.register(key, "new")).release();
+      await until(() => logger.lines.info.filter((line) => line.includes(key)).length === round);
+      assert.deepEqual([(await other.get(key)).value, way.bodies("keys/put").length], ["old", round + 1]);
+    }
+  });
+
+  test("that was refused its key returns as soon as the key is free", async (t) => {
+    const [way, key, other] = [await relay(t), fresh(), clientOf(t, { logger: recorder() })];
+    const old = await clientOf(t, { url: way.url, ttlMs: 300_000, logger: recorder() }).register(key, "old");
+    const newer = await other.register(key, "new");
+    await assert.rejects(old.set("latest"), { code: "owned_by_other" });
+    await way.until("keys/put", 3);
+    await newer.release();
+    await until(async () => (await other.get(key))?.value === "latest");
   });
 
   test("is released without touching a key that another has taken", async (t) => {
@@ -118,6 +139,29 @@ describe("a registration", { concurrency: true }, () => {
       await assert.rejects(client.register("k", "v"), { code });
       await proxy.until("sessions/renew", 2);
       assert.deepEqual([puts().length, proxy.bodies("keys/delete")], [1, []]);
+    }
+  });
+
+  test("watches its key unless 16 others do, and passes that place on", async (t) => {
+    const watch = (_, response) => void response.writeHead(200, { "content-type": "text/event-stream" }).write("\n");
+    const { client, proxy } = await scene(t, { watch }, 3_600_000);
+    const all = await Promise.all(times(20, (n) => client.register(`k${n}`, "v")));
+    await proxy.until("watch", 16);
+    await Promise.all(all.map((registration) => registration.release()));
+    await until(() => proxy.seen.every(({ path, socket }) => path !== "watch" || socket.destroyed));
+    await client.register("later", "v");
+    await proxy.until("watch", 17);
+    assert.equal(proxy.bodies("watch")[16].key, "later");
+  });
+
+  test("asks only once for a watch that is refused", async (t) => {
+    for (const watch of BLOCKING) {
+      const { client, proxy } = await scene(t, { watch });
+      const registration = await client.register("k", "v");
+      await proxy.until("watch", 1);
+      await registration.set("w");
+      await proxy.until("sessions/renew", 1);
+      assert.deepEqual([proxy.bodies("watch").length, registration.valid], [1, true]);
     }
   });
 

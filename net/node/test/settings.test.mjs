@@ -143,16 +143,16 @@ test("a running client keeps its token while the new file is exposed", (t) => {
   assert.equal(token.read(), "second");
 });
 
-test("remote PALISADE_ENDPOINTS without a URL are refused", (t) => {
+test("PALISADE_ENDPOINTS without a URL is refused", (t) => {
   const { env } = process;
   t.after(() => (process.env = env));
-  for (const nodes of ["", "127.0.0.1:7401, localhost:7402,[::1]:7403,"]) {
+  for (const nodes of ["", " "]) {
     process.env = { PALISADE_ENDPOINTS: nodes };
     assert.equal(resolveSettings({}).endpoints[0].url, "http://127.0.0.1:7701");
   }
-  for (const nodes of ["a.invalid:7400", "127.0.0.1:1,192.0.2.1:1", "[2001:db8::1]:1", "https://a.invalid", "?"]) {
-    process.env = { PALISADE_ENDPOINTS: nodes };
-    assert.throws(() => new Client(), { code: "misconfigured", message: /set PALISADE_URL/ });
+  for (const nodes of ["a.invalid:7400", "127.0.0.1:7401", "?"]) {
+    process.env = { PALISADE_ENDPOINTS: nodes, PALISADE_URL: " " };
+    assert.throws(() => new Client(), { code: "misconfigured", message: /this library needs PALISADE_URL/ });
     assert.equal(resolveSettings({ url: "a.invalid:1" }).endpoints[0].url, "http://a.invalid:1");
   }
 });

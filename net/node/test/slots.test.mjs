@@ -3,15 +3,15 @@ import process from "node:process";
 import { test } from "node:test";
 
 import { resolveSlot } from "../dist/slots.js";
-import { clientOf, mock } from "./support.mjs";
+import { clientOf, CLUSTER, fresh, mock } from "./support.mjs";
 
-test("a name that was meant to change is refused", () => {
-  const misses = ["", " ", undefined, "daily", "Day", "day ", "days", "@weekly", "month", "24h", "5m", "${date}", "%F"];
-  misses.push("0 2 * * *", "Mon *-*-* 04:00", "@every 1h", "{{ds}}", "{date}", "undefined");
-  for (const miss of misses) assert.throws(() => resolveSlot(miss, new Date()), TypeError, miss);
-  for (const name of ["2026-03-01", "7", "v1.4", "add-index", "day-1", "123456d"]) {
-    assert.equal(resolveSlot(name, new Date()), name);
+test("the cluster's refusal of a slot's name reaches the caller", CLUSTER, async (t) => {
+  const client = clientOf(t);
+  for (const slot of ["", "daily", "${date}"]) {
+    const isAboutSlot = ({ code, problem }) => code === "bad_request" && problem.field === "slot";
+    await assert.rejects(client.once(fresh(), { slot }, assert.fail), isAboutSlot);
   }
+  await assert.rejects(client.once(fresh(), {}, assert.fail), TypeError);
 });
 
 test("periods follow the local calendar", () => {

@@ -104,6 +104,9 @@ export const NOT_FOUND = [
   (_, response) => void response.writeHead(404).end("not found"),
   () => ({ status: 404, code: "not_found" }),
 ];
+const page = (status) => (_, response) => void response.writeHead(status).end();
+/** The ways in which a gateway blocks a path. */
+export const BLOCKING = [...NOT_FOUND, page(403), page(405)];
 
 const WILLING = {
   "cluster/id": (_, response) => ({ cluster: response.getHeader("palisade-cluster") ?? "0123456789abcdef" }),
@@ -158,6 +161,7 @@ export async function relay(t) {
       answer.pipe(response.writeHead(answer.statusCode, answer.headers));
     });
     onward.on("error", () => response.destroy()).end(sent);
+    if (url === "/v1/watch") response.on("close", () => onward.destroy());
     const whole = JSON.parse(sent);
     for (const { path, body } of whole.calls ?? [{ path: url, body: whole }]) {
       server.seen.push({ path: path.slice("/v1/".length), body });

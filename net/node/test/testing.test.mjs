@@ -11,7 +11,7 @@ import { describe, test } from "node:test";
 import { attach } from "palisade-client/testing";
 
 import { ADVISORY, clientOf, CLUSTER, examples, folder, fresh, program, recorder, ROOT } from "./support.mjs";
-import { times, untilWaiting } from "./support.mjs";
+import { mock, times, untilWaiting } from "./support.mjs";
 
 const PROGRAM = { skip: !process.env.PALISADE_BIN && "SKIPPED: PALISADE_BIN names no program" };
 const START = `import { startCluster } from "palisade-client/testing";`;
@@ -58,6 +58,46 @@ describe("a test cluster", { concurrency: 2 }, () => {
     assert.match(await failure(), /^misconfigured .*ENOENT.*set PALISADE_BIN/);
     assert.match(await failure("echo unknown option >&2; exit 2"), /status 2: unknown option/);
     assert.match(await failure("echo hello; read line"), /printed "hello/);
+  });
+});
+
+describe("a test's outage", { ...PROGRAM, concurrency: 2 }, () => {
+  test("holds calls up until it ends, spares the locks, and can end with a stop", async () => {
+    const source = `${START} import assert from "node:assert/strict";
+      const cluster = await startCluster();
+      const client = cluster.client({ ttlMs: 300_000, logger: { ...console, warn() {}, info() {}, debug() {} } });
+      const lock = await client.lock("k", { advisory: true });
+      await Promise.all([cluster.resume(), cluster.interrupt(), cluster.interrupt()]);
+      await assert.rejects(fetch(cluster.url), ({ cause }) => cause.code === "ECONNREFUSED");
+      const isLocked = client.lock("other", { advisory: true }, () => client.isLocked("k"));
+      await cluster.resume();
+      console.log(await isLocked, lock.valid);
+      await cluster.interrupt();
+      await cluster.stop();
+      await assert.rejects(cluster.resume(), /has been stopped/);`;
+    assert.equal(await program(source), "true true");
+  });
+
+  test("of one cluster does not involve another, although they have one ID", async () => {
+    const source = `${START}
+      const clusters = [await startCluster(), await startCluster()], lines = [];
+      const logger = { debug: (line) => lines.push(line), info() {}, warn() {}, error() {} };
+      const lockIn = (cluster) => cluster.client({ ttlMs: 300_000, logger }).lock("k", { advisory: true });
+      const locks = await Promise.all(clusters.map(lockIn));
+      await clusters[1].interrupt();
+      await clusters[0].revoke("k");
+      console.log(locks[0].cluster === locks[1].cluster, locks[0].valid, locks[1].valid, lines.length);`;
+    assert.equal(await program(source), "true false true 0");
+  });
+
+  test("fails with a program that does not know the order, and with an attached cluster", async (t) => {
+    const PALISADE_BIN = join(folder(t), "palisade");
+    const script = `#!/bin/sh\necho '{"url":"http://a.invalid","endpoints":""}'; while read line; do :; done\n`;
+    writeFileSync(PALISADE_BIN, script, { mode: 0o755 });
+    const source = `${START} await (await startCluster()).interrupt().catch((e) => console.log(e.message));`;
+    assert.match(await program(source, { PALISADE_BIN }), /did not interrupt its node .* a current `palisade`/);
+    await using fixture = attach((await mock(t)).url);
+    await assert.rejects(fixture.interrupt(), /attached/);
   });
 });
 

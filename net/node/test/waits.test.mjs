@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { ADVISORY, clientOf, gate, granted, mock, NOT_FOUND, queued, silent, times } from "./support.mjs";
+import { ADVISORY, BLOCKING, clientOf, gate, granted, mock, queued, recorder, silent } from "./support.mjs";
+import { times, until } from "./support.mjs";
 
 /** A proxy that queues every claim. `answer` ends its newest wait, and a new wait ends the previous one. */
 async function queueing(t, routes) {
@@ -93,12 +94,12 @@ test("a third wait closes the oldest, if that does not end", async (t) => {
   assert.deepEqual([sockets[1].destroyed, sockets[2].destroyed], [false, false]);
 });
 
-test("each claim waits on its own if a gateway blocks the shared wait", async (t) => {
-  for (const wait of NOT_FOUND) {
-    const acquire = (body) => (body.wait_ms > 1000 ? granted(body) : queued(body));
-    const [proxy, client] = await queueing(t, { "locks/acquire": acquire, wait });
-    for (const key of ["a", "b"]) await client.lock(key, ADVISORY);
-    assert.equal(proxy.bodies("wait").length, 1);
+test("a gateway that blocks the shared wait is named in the log", async (t) => {
+  for (const wait of BLOCKING) {
+    const [proxy, logger] = [await mock(t, { "locks/acquire": queued, wait }), recorder()];
+    unawaited([clientOf(t, { url: proxy.url, logger }).lock("k", ADVISORY)]);
+    await until(() => logger.lines.warn.some((line) => /^\/v1\/wait got status 40[345]; hint/.test(line)));
+    assert.equal(proxy.bodies("locks/acquire").length, 1);
   }
 });
 

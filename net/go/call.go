@@ -85,7 +85,7 @@ func (ps *proxies) ask(ctx, life context.Context, in *lane, c *call) (*reply, er
 	if ctx.Err() == nil && life.Err() == nil && !isClosed(c.closing) {
 		c.deadline, _ = ctx.Deadline()
 		ps.start(in, c)
-		defer ps.retryInTime(ctx, c.wait)()
+		defer ps.retryInTime(ctx, began, c.wait)()
 	}
 	select {
 	case <-c.done:
@@ -142,7 +142,7 @@ func (ps *proxies) awaitWithin(ctx context.Context, t *task, limit time.Duration
 	began := time.Now()
 	t.sleepers.RLock()
 	defer t.sleepers.RUnlock()
-	defer ps.retryInTime(ctx, 0)()
+	defer ps.retryInTime(ctx, began, 0)()
 	select {
 	case <-t.done:
 	case <-time.After(limit):

@@ -80,7 +80,9 @@ func (h *Hold) release(ctx context.Context) error {
 
 // releaseWithin succeeds even if the cluster does not confirm in time, because the work has ended under a valid lease.
 func (h *Hold) releaseWithin(ctx context.Context, limit time.Duration) (outcome error) {
-	defer func(at time.Time) { h.endTrace(at, outcome) }(time.Now())
+	if h.trace != nil {
+		defer func(at time.Time) { h.endTrace(at, outcome) }(time.Now())
+	}
 	told := h.leave()
 	switch err := context.Cause(h.ctx); {
 	case err == ErrClosed:

@@ -89,7 +89,7 @@ func (c *Client) awaitSession(ctx context.Context, key string) (*session, error)
 	if err != nil {
 		return nil, err
 	}
-	defer c.proxies.retryInTime(ctx, 0)()
+	defer c.proxies.retryInTime(ctx, time.Now(), 0)()
 	select {
 	case <-s.ready:
 		s.remaining()

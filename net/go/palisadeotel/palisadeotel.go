@@ -79,15 +79,15 @@ type call struct {
 }
 
 func (t *tracer) startWait(ctx context.Context, claim palisade.Claim) *palisade.Trace {
+	_, span := t.spans.Start(ctx, "palisade.wait")
+	// Without an SDK, a span only repeats its parent.
+	if span.SpanContext().Equal(trace.SpanContextFromContext(ctx)) && !t.waits.Enabled(ctx) && !t.holds.Enabled(ctx) {
+		return nil
+	}
 	claim.Key = strings.ToValidUTF8(claim.Key, "\uFFFD") // An invalid text would fail the export of a whole batch.
-	c := &call{tracer: t, claim: claim, kind: attribute.String("palisade.kind", "lock")}
+	c := &call{tracer: t, claim: claim, span: span, began: time.Now(), kind: attribute.String("palisade.kind", "lock")}
 	if claim.IsJob {
 		c.kind.Value = attribute.StringValue("job")
-	}
-	c.start(ctx, "palisade.wait")
-	// Without an SDK, a span only repeats its parent.
-	if c.span.SpanContext().Equal(trace.SpanContextFromContext(ctx)) && !t.waits.Enabled(ctx) && !t.holds.Enabled(ctx) {
-		return nil
 	}
 	return &palisade.Trace{NeedsHolder: c.span.IsRecording(), EndWait: c.endWait, EndHold: c.endHold}
 }
@@ -107,7 +107,8 @@ func (c *call) endWait(ctx context.Context, grant *palisade.Grant, met *palisade
 	switch now := time.Now(); {
 	case grant != nil:
 		c.end(c.waits, now, "granted", nil)
-		c.start(ctx, "palisade.hold")
+		_, c.span = c.spans.Start(ctx, "palisade.hold")
+		c.began = time.Now()
 		c.span.SetAttributes(attribute.String("palisade.fence", plain(grant.Fence)),
 			attribute.Int64("palisade.epoch", int64(grant.Epoch)))
 	case err == nil:
@@ -129,15 +130,9 @@ func (c *call) endHold(at time.Time, loss error) {
 	c.end(c.holds, at, outcome, loss)
 }
 
-func (c *call) start(ctx context.Context, name string) {
-	c.began = time.Now()
-	_, c.span = c.spans.Start(ctx, name,
-		trace.WithTimestamp(c.began), trace.WithAttributes(attribute.String("palisade.key", c.claim.Key), c.kind))
-}
-
 func (c *call) end(durations metric.Float64Histogram, at time.Time, outcome string, failure error) {
 	label := attribute.String("palisade.outcome", outcome)
-	if c.span.SetAttributes(label); failure != nil {
+	if c.span.SetAttributes(attribute.String("palisade.key", c.claim.Key), c.kind, label); failure != nil {
 		c.span.SetStatus(codes.Error, failure.Error())
 	}
 	c.span.End(trace.WithTimestamp(at))

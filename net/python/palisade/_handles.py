@@ -369,15 +369,20 @@ class BaseLocks(Handle):
 
 class BaseRegistration(Handle):
     _claim_type = Registered
+    # The handle of the registration that `register` has begun.
+    _first: Self | None = None
 
     def _new_claim(self, is_block: bool) -> Claim:
-        """`with` and `acquire` continue the registration that `register` has begun."""
-        own = self._grants.own
-        return own if own and not (own.is_over or own.is_block) else super()._new_claim(is_block)
+        """`with` and `acquire` continue that registration."""
+        claim = self._first._grants.own if self._first else None
+        return claim if claim and not (claim.is_over or claim.is_block) else super()._new_claim(is_block)
 
     async def _take(self, claim: Claim, timeout: float | None) -> Self:
+        if self._first and claim is self._first._grants.own:
+            return await Handle._take(self._first, claim, timeout)
         handle = await super()._take(claim, timeout)
-        self._grants.own = claim
+        if not (self._first or self._origin):
+            self._first = handle
         return handle
 
 

@@ -156,7 +156,17 @@ def raise_if_foreign(error: BaseException) -> None:
     while last and last.tb_next:
         last = last.tb_next
     module = last.tb_frame.f_globals.get("__name__", "").partition(".")[0] if last else __package__
-    if module not in (__package__, "gevent", "eventlet", "json", "ssl", "threading", "encodings", "email"):
+    if module not in (
+        __package__,
+        "gevent",
+        "eventlet",
+        "json",
+        "ssl",
+        "threading",
+        "encodings",
+        "email",
+        "opentelemetry",
+    ):
         raise error
 
 

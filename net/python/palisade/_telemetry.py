@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 from ._errors import Busy
 from ._io import NEVER, now
 from ._records import Fence, Json
-from ._runtime import INFO, log, run_aside
+from ._runtime import INFO, log, raise_if_foreign, run_aside
 from ._session import Ticket
 
 T = TypeVar("T")
@@ -40,20 +40,24 @@ def _is_configured(provider: object) -> bool:
 @lru_cache(maxsize=1)
 def _instruments_of(tracers: Any, meters: Any) -> Json:
     """The tracer, and the histogram of each span, as far as they are configured."""
-    instruments = {"tracer": tracers.get_tracer("palisade")} if _is_configured(tracers) else {}
+    instruments = {"tracer": _harmless(lambda: tracers.get_tracer("palisade"))} if _is_configured(tracers) else {}
     for name in (WAIT, HOLD) if _is_configured(meters) else ():
-        create = partial(meters.get_meter("palisade").create_histogram, f"{name}.duration", unit="s")
-        instruments[name] = _harmless(partial(create, explicit_bucket_boundaries_advisory=BUCKETS))
+        instruments[name] = _harmless(partial(_histogram, meters, f"{name}.duration"))
     return instruments
 
 
-def _instruments() -> Json:
-    trace, metrics = sys.modules.get("opentelemetry.trace"), sys.modules.get("opentelemetry.metrics")
-    return _instruments_of(trace and trace.get_tracer_provider(), metrics and metrics.get_meter_provider())
+def _histogram(meters: Any, name: str) -> Any:
+    return meters.get_meter("palisade").create_histogram(name, unit="s", explicit_bucket_boundaries_advisory=BUCKETS)
 
 
 def begin_trace(kind: str, key: str, is_pool: bool = False) -> Trace | None:
-    instruments = _harmless(_instruments)
+    trace, metrics = sys.modules.get("opentelemetry.trace"), sys.modules.get("opentelemetry.metrics")
+    try:
+        instruments = _instruments_of(trace and trace.get_tracer_provider(), metrics and metrics.get_meter_provider())
+    except Exception as error:
+        # Another thread may be in the middle of importing the API.
+        raise_if_foreign(error)
+        return None
     return Trace(instruments, kind, key, is_pool) if instruments else None
 
 

@@ -160,7 +160,8 @@ class Spans(Traced, unittest.TestCase):
     def test_each_key_of_a_set_has_spans_but_elections_members_and_registrations_have_none(self):
         with self.client.lock_all([self.a, self.b], advisory=True), self.client.elect(self.c):
             self.client.register(self.key, "v").release()
-        self.rival.share(self.key + "/pool", 1, lambda _: in_thread(self.rival.close), advisory=True)
+        member = self.new_client(ttl=3)
+        member.share(self.key + "/pool", 1, lambda _: in_thread(member.close), advisory=True)
         for name in (WAIT, HOLD):
             self.assertCountEqual([field(span, "key") for span in self.spans(name)], [self.a, self.b])
 

@@ -84,7 +84,7 @@ class Transport(Programs, unittest.TestCase):
                 client.lock("k", advisory=True).acquire()
 
     def test_without_a_cluster_a_wait_for_ever_ends_and_advises_only_those_who_gave_no_url(self):
-        with socket.socket() as nobody, mock.patch.dict(os.environ, PALISADE_URL=""):
+        with socket.socket() as nobody, mock.patch.dict(os.environ, PALISADE_URL="", PALISADE_ENDPOINTS=""):
             nobody.bind(("127.0.0.1", 0))
             url = f"127.0.0.1:{nobody.getsockname()[1]}"
             for given, words in [(url, r"refused\); hint: check [^`]*$"), (None, "refused.*palisade dev")]:

@@ -6,7 +6,6 @@ import json
 import socket
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
-from urllib.parse import quote, urlsplit
 
 from .._errors import Error, Superseded, Unavailable, quoted, unhinted, with_hint
 from .._http import Exchange
@@ -30,6 +29,8 @@ class GateTarget(Target):
     waits_for = "the gate; hint: check the gate's log"
 
     def __init__(self, value: str) -> None:
+        from urllib.parse import urlsplit
+
         try:
             self.place = self._url = url = urlsplit(value.strip())
             self._port = url.port or (443 if url.scheme == "https" else 80)
@@ -61,6 +62,8 @@ class GateTarget(Target):
             _check(failed, status, body)
 
     def _ask(self, fence: Fence, cluster: str) -> tuple[int, bytes]:
+        from urllib.parse import quote
+
         url, host = self._url, self._url.hostname or ""
         headers = {"Host": url.netloc.encode("idna").decode(), "Palisade-Fence": fence, "Palisade-Cluster": cluster}
         if signature := self._signatures[fence]:

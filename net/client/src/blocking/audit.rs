@@ -14,6 +14,8 @@ pub struct Audit {
 }
 
 impl Audit {
+    getters! { Audit: fn shards_with_gap(&Self) -> Vec<crate::ShardId>; }
+
     /// Waits for the next row. Use it instead of iterating to keep following the log as it grows.
     ///
     /// # Errors
@@ -24,11 +26,6 @@ impl Audit {
             return Err(CallError::Stopped.into());
         }
         self.thread.block_on(self.inner.follow())
-    }
-
-    /// Returns the shards that have missing rows. See [`crate::Audit::shards_with_gap`].
-    pub fn shards_with_gap(&self) -> Vec<crate::ShardId> {
-        self.inner.shards_with_gap()
     }
 }
 

@@ -5,12 +5,9 @@ use crate::queries::readers::with_reads;
 use crate::{Credentials, Document, LimitChanges, NodeStatus, Revision, Usage, ValueRow};
 
 macro_rules! forward {
-    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {$(
-        #[doc = concat!("Blocking version of [`crate::Client::", stringify!($name), "`].")]
-        pub fn $name(&self, $($argument: $type),*) -> Result<$result, crate::CallError> {
-            self.thread.block_on(self.inner.$name($($argument),*))
-        }
-    )*};
+    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty;)*) => {
+        calls! { Client: $(fn $name(&Self $(, $argument: $type)*) -> Result<$result, crate::CallError>;)* }
+    };
 }
 
 macro_rules! reader {
@@ -47,6 +44,12 @@ reader! {
 }
 
 impl Client {
+    builders! { Client:
+        fn read(&Self) -> Reader;
+        fn read_anywhere(&Self) -> Reader;
+        fn read_by_lease(&Self) -> LeaseReader;
+    }
+
     with_reads!(forward);
     forward! {
         fn close() -> ();
@@ -59,21 +62,6 @@ impl Client {
         fn apply_access(document: Document, if_revision: Revision) -> Revision;
         fn set_limits(changes: LimitChanges, if_revision: Revision) -> Revision;
         fn resize_pool(key: &str, from: u16, to: u16) -> Revision;
-    }
-
-    /// Returns a reader that makes linearizable reads from the leader. See [`crate::Client::read`].
-    pub fn read(&self) -> Reader {
-        Reader { inner: self.inner.read(), thread: self.thread.clone() }
-    }
-
-    /// Returns a reader that makes linearizable reads from any node. See [`crate::Client::read_anywhere`].
-    pub fn read_anywhere(&self) -> Reader {
-        Reader { inner: self.inner.read_anywhere(), thread: self.thread.clone() }
-    }
-
-    /// Returns a reader that uses the leader's lease to save a round trip. See [`crate::Client::read_by_lease`].
-    pub fn read_by_lease(&self) -> LeaseReader {
-        LeaseReader { inner: self.inner.read_by_lease(), thread: self.thread.clone() }
     }
 
     /// Returns a reader of a node's local state, which works without a quorum. See [`crate::Client::read_stale`].

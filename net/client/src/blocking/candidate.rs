@@ -14,33 +14,19 @@ pub struct Candidate {
 }
 
 impl SessionBuilder {
-    /// Prepares a [`Candidate`], for a service that must lead again after any outage. See
-    /// [`crate::SessionBuilder::lead`].
-    pub fn lead(self, election: impl Into<String>, value: impl Into<Vec<u8>>) -> Candidate {
-        Candidate { inner: self.inner.lead(election, value), thread: self.thread }
+    builders! { SessionBuilder:
+        fn lead(Self, election: impl Into<String>, value: impl Into<Vec<u8>>) -> Candidate;
     }
 }
 
 impl Candidate {
-    /// Ends each leadership after this time. See [`crate::FencedRequest::max_hold`].
-    pub fn max_hold(self, time: Duration) -> Candidate {
-        Candidate { inner: self.inner.max_hold(time), ..self }
+    setters! { Candidate:
+        fn max_hold(time: Duration);
+        /// `tell` runs on the caller's thread.
+        fn on_lost(tell: impl FnMut(LostReason) + Send + 'static);
+        fn on_leader(tell: impl FnMut(Option<&Leader>) + Send + 'static);
     }
-
-    /// Calls `tell` on the caller's thread when a leadership is lost, after the work has returned.
-    pub fn on_lost(self, tell: impl FnMut(LostReason) + Send + 'static) -> Candidate {
-        Candidate { inner: self.inner.on_lost(tell), ..self }
-    }
-
-    /// Calls `tell` with the current leader or `None`, and again when it changes. See [`crate::Candidate::on_leader`].
-    pub fn on_leader(self, tell: impl FnMut(Option<&Leader>) + Send + 'static) -> Candidate {
-        Candidate { inner: self.inner.on_leader(tell), ..self }
-    }
-
-    /// Returns a handle that stops [`Candidate::run`]. Use the handle from another thread, or from the work itself.
-    pub fn canceller(&self) -> Canceller {
-        self.inner.canceller()
-    }
+    getters! { Candidate: fn canceller(&Self) -> Canceller; }
 
     /// Campaigns repeatedly, and runs `on_elected` each time this candidate wins. See [`crate::Candidate::run`].
     ///

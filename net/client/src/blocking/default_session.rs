@@ -3,22 +3,13 @@
 use super::{AdvisoryRequest, Client, FencedRequest, JobRequest, Run, Session, SetRequest};
 use crate::{CallError, Once, OnceError};
 
-macro_rules! forward {
-    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $request:ident;)*) => {$(
-        #[doc = concat!("Prepares a request in the default session. See [`crate::Client::", stringify!($name), "`].")]
-        pub fn $name(&self, $($argument: $type),*) -> $request {
-            $request { inner: self.inner.$name($($argument),*), thread: self.thread.clone() }
-        }
-    )*};
-}
-
 impl Client {
-    forward! {
-        fn fenced(key: impl Into<String>, resource: impl Into<String>) -> FencedRequest;
-        fn advisory(key: impl Into<String>) -> AdvisoryRequest;
-        fn lock_all(keys: impl IntoIterator<Item = impl Into<String>>) -> SetRequest;
-        fn lock_all_fenced(locks: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>) -> SetRequest;
-        fn job(key: impl Into<String>, slot: impl Into<String>) -> JobRequest;
+    builders! { Client:
+        fn fenced(&Self, key: impl Into<String>, resource: impl Into<String>) -> FencedRequest;
+        fn advisory(&Self, key: impl Into<String>) -> AdvisoryRequest;
+        fn lock_all(&Self, keys: impl IntoIterator<Item = impl Into<String>>) -> SetRequest;
+        fn lock_all_fenced(&Self, locks: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>) -> SetRequest;
+        fn job(&Self, key: impl Into<String>, slot: impl Into<String>) -> JobRequest;
     }
 
     /// Returns the session that the client opens and replaces itself. See [`crate::Client::default_session`].

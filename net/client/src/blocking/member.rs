@@ -22,27 +22,17 @@ impl Client {
 }
 
 impl SessionBuilder {
-    /// Prepares a [`Member`] whose sessions have this builder's settings. See [`crate::Client::share`].
-    pub fn share(self, key: impl Into<String>, of: u16, resource: Option<&str>) -> Member {
-        Member { inner: self.inner.share(key, of, resource), thread: self.thread }
+    builders! { SessionBuilder:
+        fn share(Self, key: impl Into<String>, of: u16, resource: Option<&str>) -> Member;
     }
 }
 
 impl Member {
-    /// Sets the most places that this member takes. See [`crate::Member::max_places`].
-    pub fn max_places(self, max_places: u16) -> Member {
-        Member { inner: self.inner.max_places(max_places), ..self }
+    setters! { Member:
+        fn max_places(max_places: u16);
+        fn stop_timeout(time: Duration);
     }
-
-    /// Sets how long work may take to stop. See [`crate::Member::stop_timeout`].
-    pub fn stop_timeout(self, time: Duration) -> Member {
-        Member { inner: self.inner.stop_timeout(time), ..self }
-    }
-
-    /// Returns a handle that stops [`Member::run`]. Use the handle from another thread, or from the work itself.
-    pub fn canceller(&self) -> Canceller {
-        self.inner.canceller()
-    }
+    getters! { Member: fn canceller(&Self) -> Canceller; }
 
     /// Joins the pool, and calls `work` on a new thread for each place that this member gets.
     ///

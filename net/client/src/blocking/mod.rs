@@ -32,6 +32,9 @@
 //! # Panics
 //! Blocking calls panic inside an async tokio task, because they would stall the runtime's thread.
 
+#[macro_use]
+mod forward;
+
 mod audit;
 mod calls;
 mod candidate;
@@ -79,6 +82,15 @@ pub struct Client {
 }
 
 impl Client {
+    builders! { Client:
+        fn session(&Self) -> SessionBuilder;
+        fn shard(&Self, shard: crate::ShardId) -> Client;
+    }
+    getters! { Client:
+        fn named_shard(&Self) -> Option<crate::ShardId>;
+        fn known_cluster(&Self) -> Option<crate::KnownCluster>;
+    }
+
     /// Creates a client and starts its background thread. This returns without waiting for a connection to the cluster.
     ///
     /// # Errors
@@ -95,26 +107,6 @@ impl Client {
     /// Fails for the same reasons as [`crate::Client::from_env`].
     pub fn from_env() -> Result<Client, ConnectError> {
         Client::connect(ClientConfig::from_env()?)
-    }
-
-    /// Starts building a [`Session`], for locks and keys that must end together or need their own TTL.
-    pub fn session(&self) -> SessionBuilder {
-        SessionBuilder { inner: self.inner.session(), thread: self.thread.clone() }
-    }
-
-    /// Returns a client that sends all its calls to one shard. See [`crate::Client::shard`].
-    pub fn shard(&self, shard: crate::ShardId) -> Client {
-        Client { inner: self.inner.shard(shard), thread: self.thread.clone() }
-    }
-
-    /// Returns the shard that [`Client::shard`] selected, if any.
-    pub fn named_shard(&self) -> Option<crate::ShardId> {
-        self.inner.named_shard()
-    }
-
-    /// Returns the cluster that this client last connected to. See [`crate::Client::known_cluster`].
-    pub fn known_cluster(&self) -> Option<crate::KnownCluster> {
-        self.inner.known_cluster()
     }
 
     /// Runs a call on the underlying async client, and blocks until the call completes. Use it for calls that have no
@@ -142,24 +134,11 @@ pub struct SessionBuilder {
 }
 
 impl SessionBuilder {
-    /// Sets how long the session lives without a renewal. See [`crate::SessionBuilder::ttl`].
-    pub fn ttl(self, ttl: Duration) -> SessionBuilder {
-        SessionBuilder { inner: self.inner.ttl(ttl), ..self }
-    }
-
-    /// Sets the owner name, which listings show and death reports use. See [`crate::SessionBuilder::owner`].
-    pub fn owner(self, owner: impl Into<String>) -> SessionBuilder {
-        SessionBuilder { inner: self.inner.owner(owner), ..self }
-    }
-
-    /// Sets a tag that identifies this run of the owner in death reports. See [`crate::SessionBuilder::incarnation`].
-    pub fn incarnation(self, incarnation: impl Into<String>) -> SessionBuilder {
-        SessionBuilder { inner: self.inner.incarnation(incarnation), ..self }
-    }
-
-    /// Opens the session in the shard of this key. See [`crate::SessionBuilder::near`].
-    pub fn near(self, key: impl Into<String>) -> SessionBuilder {
-        SessionBuilder { inner: self.inner.near(key), ..self }
+    setters! { SessionBuilder:
+        fn ttl(ttl: Duration);
+        fn owner(owner: impl Into<String>);
+        fn incarnation(incarnation: impl Into<String>);
+        fn near(key: impl Into<String>);
     }
 
     /// Opens the session. The client then renews the session in the background.
@@ -188,44 +167,16 @@ impl Deref for Session {
 }
 
 impl Session {
-    /// Prepares a fenced lock, for data that two writers would corrupt. See [`crate::Session::fenced`].
-    pub fn fenced(&self, key: impl Into<String>, resource: impl Into<String>) -> FencedRequest {
-        FencedRequest { inner: self.inner.fenced(key, resource), thread: self.thread.clone() }
+    builders! { Session:
+        fn fenced(&Self, key: impl Into<String>, resource: impl Into<String>) -> FencedRequest;
+        fn advisory(&Self, key: impl Into<String>) -> AdvisoryRequest;
+        fn campaign(&Self, election: impl Into<String>, value: impl Into<Vec<u8>>) -> CampaignRequest;
     }
-
-    /// Prepares an advisory lock, for work that may safely run twice. See [`crate::Session::advisory`].
-    pub fn advisory(&self, key: impl Into<String>) -> AdvisoryRequest {
-        AdvisoryRequest { inner: self.inner.advisory(key), thread: self.thread.clone() }
-    }
-
-    /// Prepares a campaign to become the leader of an election. See [`crate::Session::campaign`].
-    pub fn campaign(&self, election: impl Into<String>, value: impl Into<Vec<u8>>) -> CampaignRequest {
-        CampaignRequest { inner: self.inner.campaign(election, value), thread: self.thread.clone() }
-    }
-
-    /// Sets an ephemeral key, for example to announce an address. See [`crate::Session::put`].
-    ///
-    /// # Errors
-    /// Fails for the same reasons as [`crate::Session::put`].
-    pub fn put(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), CallError> {
-        self.thread.block_on(self.inner.put(key, value))
-    }
-
-    /// Deletes an ephemeral key of this session. See [`crate::Session::delete`].
-    ///
-    /// # Errors
-    /// Fails for the same reasons as [`crate::Session::delete`].
-    pub fn delete(&self, key: &str) -> Result<(), CallError> {
-        self.thread.block_on(self.inner.delete(key))
-    }
-
-    /// Marks all guards as lost, waits for other threads to drop them, and closes the session. See
-    /// [`crate::Session::shut_down`].
-    ///
-    /// # Errors
-    /// Fails for the same reasons as [`crate::Session::shut_down`].
-    pub fn shut_down(&self, within: Duration) -> Result<(), ShutDownError> {
-        self.thread.block_on(self.inner.shut_down(within))
+    calls! { Session:
+        fn put(&Self, key: &str, value: impl AsRef<[u8]>) -> Result<(), CallError>;
+        fn delete(&Self, key: &str) -> Result<(), CallError>;
+        fn shut_down(&Self, within: Duration) -> Result<(), ShutDownError>;
+        fn close(Self) -> Result<(), CallError>;
     }
 
     /// Runs [`Session::shut_down`] on SIGTERM or SIGINT, so that a service stops gracefully.
@@ -248,14 +199,6 @@ impl Session {
         });
         Ok(())
     }
-
-    /// Closes the session when its work has ended, and waits for the cluster. Call it before the program exits.
-    ///
-    /// # Errors
-    /// Fails for the same reasons as [`crate::Session::close`].
-    pub fn close(self) -> Result<(), CallError> {
-        self.thread.block_on(self.inner.close())
-    }
 }
 
 macro_rules! waiting {
@@ -268,21 +211,11 @@ macro_rules! waiting {
         }
 
         impl $name {
-            /// Limits how long the request waits. By default, a job waits for one hour, and other requests wait
-            /// indefinitely.
-            pub fn wait(self, time: Duration) -> $name {
-                $name { inner: self.inner.wait(time), ..self }
-            }
-
-            /// Makes the request fail immediately with [`AcquireError::Held`] instead of waiting.
-            pub fn no_wait(self) -> $name {
-                $name { inner: self.inner.no_wait(), ..self }
-            }
-
-            /// Calls `tell` on the caller's thread each time the cluster reports the request as queued. Use
-            /// it to log why the program waits.
-            pub fn on_queued(self, tell: impl FnMut(Queued) + Send + 'static) -> $name {
-                $name { inner: self.inner.on_queued(tell), ..self }
+            setters! { $name:
+                fn wait(time: Duration);
+                fn no_wait();
+                /// `tell` runs on the caller's thread.
+                fn on_queued(tell: impl FnMut(Queued) + Send + 'static);
             }
         }
     };
@@ -297,30 +230,12 @@ macro_rules! request {
         }
 
         impl $name {
-            /// Requests shared mode, for readers. See [`crate::FencedRequest::shared`].
-            pub fn shared(self) -> $name {
-                $name { inner: self.inner.shared(), ..self }
-            }
-
-            /// Requests any free place in a pool of `places` places. See [`crate::FencedRequest::of`].
-            pub fn of(self, places: u16) -> $name {
-                $name { inner: self.inner.of(places), ..self }
-            }
-
-            /// Calls `tell` if the pool exists with a different size. See [`crate::FencedRequest::on_other_size`].
-            pub fn on_other_size(self, tell: impl FnOnce(u16) + Send + 'static) -> $name {
-                $name { inner: self.inner.on_other_size(tell), ..self }
-            }
-
-            /// Keeps the key blocked if this session expires, for a resource that cannot check a fence. See
-            /// [`crate::FencedRequest::quarantine`].
-            pub fn quarantine(self) -> $name {
-                $name { inner: self.inner.quarantine(), ..self }
-            }
-
-            /// Releases the lock automatically `time` after the grant. See [`crate::FencedRequest::max_hold`].
-            pub fn max_hold(self, time: Duration) -> $name {
-                $name { inner: self.inner.max_hold(time), ..self }
+            setters! { $name:
+                fn shared();
+                fn of(places: u16);
+                fn on_other_size(tell: impl FnOnce(u16) + Send + 'static);
+                fn quarantine();
+                fn max_hold(time: Duration);
             }
 
             /// Sends the request and blocks until the lock is granted.
@@ -496,10 +411,7 @@ waiting! {
 }
 
 impl CampaignRequest {
-    /// Ends the leadership after this time. See [`crate::FencedRequest::max_hold`].
-    pub fn max_hold(self, time: Duration) -> CampaignRequest {
-        CampaignRequest { inner: self.inner.max_hold(time), ..self }
-    }
+    setters! { CampaignRequest: fn max_hold(time: Duration); }
 
     /// Blocks until this candidate is the leader.
     ///
@@ -528,12 +440,9 @@ impl Deref for Leadership {
 }
 
 impl Leadership {
-    /// Changes the value that observers see. See [`crate::Leadership::proclaim`].
-    ///
-    /// # Errors
-    /// Fails for the same reasons as [`crate::Leadership::proclaim`].
-    pub fn proclaim(&self, said: impl AsRef<[u8]>) -> Result<(), CallError> {
-        self.thread.block_on(self.inner.proclaim(said))
+    calls! { Leadership:
+        fn proclaim(&Self, said: impl AsRef<[u8]>) -> Result<(), CallError>;
+        fn resign(Self) -> Result<(), CallError>;
     }
 
     /// Waits up to `time` for the leadership to be lost, and returns the reason. Returns `None` if you still lead. Use
@@ -543,13 +452,5 @@ impl Leadership {
             return Some(LostReason::Stopped);
         }
         self.thread.block_on(async { tokio::time::timeout(time, self.inner.lost()).await.ok() })
-    }
-
-    /// Resigns and waits for the cluster to confirm.
-    ///
-    /// # Errors
-    /// Fails for the same reasons as [`crate::Leadership::resign`].
-    pub fn resign(self) -> Result<(), CallError> {
-        self.thread.block_on(self.inner.resign())
     }
 }

@@ -8,6 +8,8 @@ use crate::jobs::once::{Running, skipped};
 use crate::{AcquireError, CallError, Once, OnceError, SlotRun, Turn};
 
 impl Session {
+    builders! { Session: fn job(&Self, key: impl Into<String>, slot: impl Into<String>) -> JobRequest; }
+
     /// Runs `work` unless this slot of the job has already succeeded. Call it on every host that can run the job. See
     /// [`crate::Session::once`] for the guarantees.
     ///
@@ -32,39 +34,15 @@ impl Session {
     ) -> Result<Once<T>, OnceError<E>> {
         self.job(key, slot).run(work)
     }
-
-    /// Prepares a request to run one slot of a job. Use it instead of [`Session::once`] to set the wait or the number
-    /// of attempts, or to report an exit status.
-    pub fn job(&self, key: impl Into<String>, slot: impl Into<String>) -> JobRequest {
-        JobRequest { inner: self.inner.job(key, slot), thread: self.thread.clone() }
-    }
 }
 
 impl JobRequest {
-    /// Sets the maximum number of attempts for the slot. Use 1 for work that must not be repeated. See
-    /// [`crate::JobRequest::tries`].
-    pub fn tries(self, tries: u16) -> JobRequest {
-        JobRequest { inner: self.inner.tries(tries), ..self }
-    }
-
-    /// Sets the minimum pause between attempts. See [`crate::JobRequest::retry_after`].
-    pub fn retry_after(self, pause: Duration) -> JobRequest {
-        JobRequest { inner: self.inner.retry_after(pause), ..self }
-    }
-
-    /// Runs the job by this schedule. See [`crate::JobRequest::schedule`].
-    pub fn schedule(self, schedule: &crate::Schedule) -> JobRequest {
-        JobRequest { inner: self.inner.schedule(schedule), ..self }
-    }
-
-    /// Ends the run `time` after it began. See [`crate::JobRequest::max_hold`].
-    pub fn max_hold(self, time: Duration) -> JobRequest {
-        JobRequest { inner: self.inner.max_hold(time), ..self }
-    }
-
-    /// Calls `tell` before each pause between attempts. See [`crate::JobRequest::on_pause`].
-    pub fn on_pause(self, tell: impl FnMut(&SlotRun, Duration) + Send + 'static) -> JobRequest {
-        JobRequest { inner: self.inner.on_pause(tell), ..self }
+    setters! { JobRequest:
+        fn tries(tries: u16);
+        fn retry_after(pause: Duration);
+        fn schedule(schedule: &crate::Schedule);
+        fn max_hold(time: Duration);
+        fn on_pause(tell: impl FnMut(&SlotRun, Duration) + Send + 'static);
     }
 
     /// Runs `work` unless the slot has already succeeded. An error from `work` is recorded as exit status 1. See

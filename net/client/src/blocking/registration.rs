@@ -46,27 +46,16 @@ impl Deref for Registration {
 }
 
 impl Registration {
+    calls! { Registration:
+        fn set(&Self, value: impl AsRef<[u8]>) -> Result<(), CallError>;
+        fn release(Self) -> Result<(), CallError>;
+    }
+
     /// Waits up to `time` for the registration to be [lost](crate::Registration::lost), and returns the reason.
     pub fn lost_within(&self, time: Duration) -> Option<LostReason> {
         if self.thread.is_missing() {
             return Some(LostReason::Stopped);
         }
         self.thread.block_on(self.thread.timeout(time, self.inner.lost()))
-    }
-
-    /// Changes the value, and waits for the next put.
-    ///
-    /// # Errors
-    /// Fails for the same reasons as [`crate::Registration::set`].
-    pub fn set(&self, value: impl AsRef<[u8]>) -> Result<(), CallError> {
-        self.thread.block_on(self.inner.set(value))
-    }
-
-    /// Removes the key, and waits for the cluster to confirm.
-    ///
-    /// # Errors
-    /// Fails for the same reasons as [`crate::Registration::release`].
-    pub fn release(self) -> Result<(), CallError> {
-        self.thread.block_on(self.inner.release())
     }
 }

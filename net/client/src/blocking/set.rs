@@ -20,54 +20,21 @@ pub struct SetRequest {
 }
 
 impl Session {
-    /// Starts a [`SetRequest`], which acquires several locks in a fixed order to avoid deadlocks.
-    pub fn set(&self) -> SetRequest {
-        SetRequest { inner: self.inner.set(), thread: self.thread.clone() }
-    }
-
-    /// Prepares a request for advisory locks on all of `keys`. See [`crate::Session::lock_all`].
-    pub fn lock_all(&self, keys: impl IntoIterator<Item = impl Into<String>>) -> SetRequest {
-        SetRequest { inner: self.inner.lock_all(keys), thread: self.thread.clone() }
-    }
-
-    /// Prepares a request for fenced locks from `(key, resource)` pairs. See [`crate::Session::lock_all_fenced`].
-    pub fn lock_all_fenced(
-        &self,
-        locks: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>,
-    ) -> SetRequest {
-        SetRequest { inner: self.inner.lock_all_fenced(locks), thread: self.thread.clone() }
+    builders! { Session:
+        fn set(&Self) -> SetRequest;
+        fn lock_all(&Self, keys: impl IntoIterator<Item = impl Into<String>>) -> SetRequest;
+        fn lock_all_fenced(&Self, locks: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>) -> SetRequest;
     }
 }
 
 impl SetRequest {
-    /// Adds a fenced lock, for data that two writers would corrupt. See [`crate::SetRequest::fenced`].
-    pub fn fenced(self, key: impl Into<String>, resource: impl Into<String>) -> SetRequest {
-        SetRequest { inner: self.inner.fenced(key, resource), ..self }
-    }
-
-    /// Adds an advisory lock, for work that may safely run twice. See [`crate::SetRequest::advisory`].
-    pub fn advisory(self, key: impl Into<String>) -> SetRequest {
-        SetRequest { inner: self.inner.advisory(key), ..self }
-    }
-
-    /// Requests every lock in shared mode, for readers. See [`crate::SetRequest::shared`].
-    pub fn shared(self) -> SetRequest {
-        SetRequest { inner: self.inner.shared(), ..self }
-    }
-
-    /// Limits the total wait for all locks. See [`crate::SetRequest::wait`].
-    pub fn wait(self, time: Duration) -> SetRequest {
-        SetRequest { inner: self.inner.wait(time), ..self }
-    }
-
-    /// Fails instead of waiting, for work that you can skip. See [`crate::SetRequest::no_wait`].
-    pub fn no_wait(self) -> SetRequest {
-        SetRequest { inner: self.inner.no_wait(), ..self }
-    }
-
-    /// Releases all locks automatically `time` after the last grant. See [`crate::SetRequest::max_hold`].
-    pub fn max_hold(self, time: Duration) -> SetRequest {
-        SetRequest { inner: self.inner.max_hold(time), ..self }
+    setters! { SetRequest:
+        fn fenced(key: impl Into<String>, resource: impl Into<String>);
+        fn advisory(key: impl Into<String>);
+        fn shared();
+        fn wait(time: Duration);
+        fn no_wait();
+        fn max_hold(time: Duration);
     }
 
     /// Blocks until every lock of the set is held.

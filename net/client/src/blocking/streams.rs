@@ -18,11 +18,7 @@ macro_rules! stream {
         }
 
         impl $request {
-            /// Resumes after a saved cursor instead of starting with the current state. Use it to continue after a
-            /// restart.
-            pub fn after(self, cursor: Cursor) -> $request {
-                $request { inner: self.inner.after(cursor), ..self }
-            }
+            setters! { $request: fn after(cursor: Cursor); }
 
             /// Starts the stream on the client's background thread. This returns without waiting for the cluster.
             pub fn start(self) -> $stream {
@@ -111,17 +107,11 @@ stream! {
 }
 
 impl WatchRequest {
-    /// Skips the listing of the current state. Use it when only future changes matter.
-    pub fn from_now(self) -> WatchRequest {
-        WatchRequest { inner: self.inner.from_now(), ..self }
-    }
+    setters! { WatchRequest: fn from_now(); }
 }
 
 impl Watch {
-    /// Returns the authenticated name of the session in the most recent item. See [`crate::Watch::actor`].
-    pub fn actor(&self) -> Option<&Actor> {
-        self.inner.actor()
-    }
+    getters! { Watch: fn actor(&Self) -> Option<&Actor>; }
 
     /// Waits for the next item or note. Use it instead of iterating to follow a holder's progress.
     ///
@@ -136,24 +126,15 @@ impl Watch {
 }
 
 impl ObserveRequest {
-    /// Reports every change, even to a slow reader. See [`crate::ObserveRequest::every_change`].
-    pub fn every_change(self) -> ObserveRequest {
-        ObserveRequest { inner: self.inner.every_change(), ..self }
-    }
+    setters! { ObserveRequest: fn every_change(); }
 }
 
 impl Observer {
-    /// Returns the position to save for [`ObserveRequest::after`]. See [`crate::Observer::cursor`].
-    pub fn cursor(&self) -> Option<&Cursor> {
-        self.inner.cursor()
-    }
+    getters! { Observer: fn cursor(&Self) -> Option<&Cursor>; }
 }
 
 impl Client {
-    /// Prepares a [`Watch`] of keys or sessions. Use it to react to changes without polling.
-    pub fn watch(&self, selector: Selector) -> WatchRequest {
-        WatchRequest { inner: self.inner.watch(selector), thread: self.thread.clone() }
-    }
+    builders! { Client: fn watch(&Self, selector: Selector) -> WatchRequest; }
 
     /// Prepares an [`Observer`]. Use it to follow an election's leader without campaigning.
     ///

@@ -11,30 +11,15 @@ pub struct WriteRequest {
     thread: Thread,
 }
 
-macro_rules! forward {
-    ($(fn $name:ident($($argument:ident: $type:ty),*);)*) => {$(
-        #[doc = concat!("Adds to the write. See [`crate::WriteRequest::", stringify!($name), "`].")]
-        pub fn $name(self, $($argument: $type),*) -> WriteRequest {
-            WriteRequest { inner: self.inner.$name($($argument),*), ..self }
-        }
-    )*};
-}
-
 impl WriteRequest {
-    forward! {
+    calls! { WriteRequest: fn commit(Self) -> Result<Revision, WriteError>; }
+
+    setters! { WriteRequest:
         fn set(key: impl Into<String>, value: impl AsRef<[u8]>);
         fn ephemeral(key: impl Into<String>, value: impl AsRef<[u8]>);
         fn delete(key: impl Into<String>);
         fn if_revision(key: impl Into<String>, modified: Revision);
         fn if_held(fence: &Fence);
-    }
-
-    /// Applies the changes, and returns their revision.
-    ///
-    /// # Errors
-    /// Fails for the same reasons as [`crate::WriteRequest::commit`].
-    pub fn commit(self) -> Result<Revision, WriteError> {
-        self.thread.block_on(self.inner.commit())
     }
 
     /// Updates a lasting key by compare-and-set, and retries on conflict. See [`crate::WriteRequest::update`].
@@ -51,22 +36,13 @@ impl WriteRequest {
 }
 
 impl Session {
-    /// Starts a write of lasting (persistent) keys. See [`crate::Session::write`].
-    pub fn write(&self) -> WriteRequest {
-        WriteRequest { inner: self.inner.write(), thread: self.thread.clone() }
-    }
+    builders! { Session: fn write(&Self) -> WriteRequest; }
 }
 
 impl Guard {
-    /// Starts a write that is applied only if this lock is still held. See [`crate::Guard::write`].
-    pub fn write(&self) -> WriteRequest {
-        WriteRequest { inner: self.inner.write(), thread: self.thread.clone() }
-    }
+    builders! { Guard: fn write(&Self) -> WriteRequest; }
 }
 
 impl Leadership {
-    /// Starts a write that is applied only if this leadership is still held. See [`crate::Guard::write`].
-    pub fn write(&self) -> WriteRequest {
-        WriteRequest { inner: self.inner.write(), thread: self.thread.clone() }
-    }
+    builders! { Guard: fn write(&Self) -> WriteRequest; }
 }

@@ -110,7 +110,7 @@ fn explanation(survey: &Survey, last: &Diagnostic, next: Option<&str>) -> Diagno
 
 #[cfg(test)]
 mod tests {
-    use clap::FromArgMatches;
+    use clap::{Args, Command, FromArgMatches};
     use palisade_client::CallError;
 
     use super::*;

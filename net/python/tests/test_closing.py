@@ -128,7 +128,8 @@ class Grace(WithCluster, unittest.TestCase):
 
     def test_a_lost_handle_does_not_stay_in_memory(self):
         claim = weakref.ref(elsewhere(lambda: self.lock().acquire()._claim()))
-        Cluster.attach(os.environ["PALISADE_URL"]).revoke(self.key)
+        with Cluster.attach(os.environ["PALISADE_URL"]) as cluster:
+            cluster.revoke(self.key)
         self.client._core().review()
         until(lambda: gc.collect() >= 0 and claim() is None)
 
@@ -239,7 +240,9 @@ class Signal(WithCluster, unittest.TestCase):
 @mock.patch(STOP_TIME, HOUR)
 class Cancellations(WithCluster, unittest.TestCase):
     async def lose(self, key):
-        await asyncio.to_thread(Cluster.attach(os.environ["PALISADE_URL"]).revoke, key)
+        cluster = Cluster.attach(os.environ["PALISADE_URL"])
+        self.addCleanup(cluster.stop)
+        await asyncio.to_thread(cluster.revoke, key)
         await asyncio.Event().wait()
 
     def test_a_close_frees_all_keys_except_that_of_the_cancelled_block(self):

@@ -199,16 +199,21 @@ class Answers(unittest.TestCase):
             self.assertEqual(set(self.tickets()), {1})
 
     def test_a_revoked_token_leaves_a_write_in_doubt_only_after_an_unanswered_attempt(self):
-        def answer(path, body):
-            return granting(path, body) if answers is None else next(answers, problem(401, "unauthenticated"))
+        def check(first, is_note):
+            """Each server has its own answers, because a late request of the previous client would use one up."""
 
-        for first, is_note in itertools.product(([], [None], [problem(429, "too_many_requests")]), (False, True)):
+            def answer(path, body):
+                return granting(path, body) if answers is None else next(answers, problem(401, "unauthenticated"))
+
             answers = None
             with palisade.Client(Server(self, answer).url, ttl=HOUR) as client:
                 lock, answers = client.lock("k", advisory=True).acquire(), iter(first)
                 with self.assertRaises(palisade.Error) as caught:
                     lock.set_note("v") if is_note else client.set("k", "v")
                 self.assertEqual(caught.exception.in_doubt, first == [None])
+
+        for case in itertools.product(([], [None], [problem(429, "too_many_requests")]), (False, True)):
+            check(*case)
 
     def test_the_steps_of_a_write_do_not_grow_with_the_number_of_concurrent_writes(self):
         async def steps_of_one(count):

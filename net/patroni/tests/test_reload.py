@@ -1,5 +1,6 @@
 """New URLs, credentials and clusters for a running store."""
 
+import json
 import logging
 import os
 import shutil
@@ -8,6 +9,7 @@ import threading
 from urllib.parse import urlsplit
 from urllib.request import urlopen
 
+import palisade
 import pytest
 from members import HOUR, TTL, renew
 from palisade.testing import Cluster
@@ -40,9 +42,11 @@ def secured(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def other():
-    with Cluster() as cluster:
-        yield cluster
+def other(tmp_path_factory):
+    """The pinned section of a second cluster. A temporary cluster would have the same ID as the first."""
+    with Palisade(tmp_path_factory.mktemp("other") / "cluster") as cluster:
+        pin = json.loads(cluster.ctl("--json", "status").splitlines()[0])["cluster"]
+        yield {"url": cluster.urls, "authorities": cluster.ca, "token": cluster.add_token("patroni"), "cluster_id": pin}
 
 
 def allow(cluster, **permissions):
@@ -170,22 +174,23 @@ def test_a_reload_leaves_a_cluster_that_is_gone(member, other, reload):
     with Cluster() as lost:
         a = lead(member("a", pinned(lost)))
         assert member("b", pinned(lost)).touch_member({})
-    reload(a, pinned(other), retry_timeout=3)
+    reload(a, other, retry_timeout=3)
     a.set_retry_timeout(PATIENCE)
-    assert a.attempt_to_acquire_leader() and other.client().get(a.leader_path) == "a"
+    with palisade.Client(**other) as client:
+        assert a.attempt_to_acquire_leader() and client.get(a.leader_path) == "a"
 
 
 def test_a_member_leaves_the_others_only_with_a_cluster_id_and_a_pause(member, other, reload):
     a, b = lead(member("a")), member("b")
     assert b.get_cluster().leader
-    reload(b, {"url": other.url}, "does not have this database")
-    reload(b, pinned(other), "the other members use another cluster")
+    reload(b, {name: value for name, value in other.items() if name != "cluster_id"}, "does not have this database")
+    reload(b, other, "the other members use another cluster")
     assert not b.attempt_to_acquire_leader()
     assert a.set_config_value('{"pause":true}')
-    reload(b, pinned(other))
+    reload(b, other)
     assert b.get_cluster().is_empty()
 
 
 def test_a_reload_never_joins_another_database(member, other, reload):
-    assert member("stranger", pinned(other)).initialize(sysid="18")
-    reload(lead(member("a")), pinned(other), "does not have this database")
+    assert member("stranger", other).initialize(sysid="18")
+    reload(lead(member("a")), other, "does not have this database")

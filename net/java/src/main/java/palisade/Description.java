@@ -12,13 +12,13 @@ import java.util.List;
  * @param holding the number of holders
  * @param holders the first 100 holders
  * @param waiting the number of waiters in the cluster's queue, without callers that are still queued inside a client
+ * @param waiters the first 100 waiters
+ * @param transitions the last 8 transitions, newest first
+ * @param value the value of an election's leader, or empty
+ * @param valueHex the value in hexadecimal if the value is not valid UTF-8, and otherwise empty
  */
 public record Description(String keyClass, String resource, long epoch, long holding, List<Holder> holders,
-        long waiting) {
-    private record Extra(List<Waiter> waiters, List<Transition> transitions, String value, String valueHex) {
-        static final Extra NONE = new Extra(List.of(), List.of(), "", "");
-    }
-
+        long waiting, List<Waiter> waiters, List<Transition> transitions, String value, String valueHex) {
     /**
      * A session in the queue of a key.
      *
@@ -56,31 +56,11 @@ public record Description(String keyClass, String resource, long epoch, long hol
     }
 
     static Description of(Json json) {
-        var description = new Description(json.get("class").text(""), json.get("resource").text(""),
+        return new Description(json.get("class").text(""), json.get("resource").text(""),
                 json.get("epoch").digits(), json.get("holding").number(),
-                json.get("holders").list().stream().map(Holder::of).toList(), json.get("waiting").number());
-        return Extras.attach(description, new Extra(json.get("waiters").list().stream().map(Waiter::of).toList(),
+                json.get("holders").list().stream().map(Holder::of).toList(), json.get("waiting").number(),
+                json.get("waiters").list().stream().map(Waiter::of).toList(),
                 json.get("transitions").list().stream().map(Transition::of).toList(), json.content(),
-                json.get("value_hex").text("")));
-    }
-
-    /** {@return the first 100 waiters} */
-    public List<Waiter> waiters() {
-        return Extras.of(this, Extra.NONE).waiters;
-    }
-
-    /** {@return the last 8 transitions, newest first} */
-    public List<Transition> transitions() {
-        return Extras.of(this, Extra.NONE).transitions;
-    }
-
-    /** {@return the value of an election's leader, or empty} */
-    public String value() {
-        return Extras.of(this, Extra.NONE).value;
-    }
-
-    /** {@return the value in hexadecimal if the value is not valid UTF-8, and otherwise empty} */
-    public String valueHex() {
-        return Extras.of(this, Extra.NONE).valueHex;
+                json.get("value_hex").text(""));
     }
 }

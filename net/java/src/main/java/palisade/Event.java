@@ -16,14 +16,17 @@ package palisade;
  * @param epoch the epoch of a grant or a note
  * @param owner the name of the client that the event refers to
  * @param cause why a lock was released, or why an ephemeral key was removed
+ * @param sessionId the ID of the session that the event refers to
+ * @param barrier the epoch below which every grant of the key has ended
+ * @param created the revision at which the key was created
+ * @param modified the key's own revision. Pass it to {@link Write#ifRevision} for compare-and-set
+ * @param ending whether the session has ended, so that the key is about to be released or deleted
+ * @param coalesced whether the watch has skipped older changes that this change supersedes
+ * @param why the reason for a listing. After any reason other than {@code asked}, you may have missed changes
  */
 public record Event(Kind kind, String cursor, String space, String what, String key, String value, String valueHex,
-        long revision, long epoch, String owner, String cause) {
-    private record Extra(String sessionId, long barrier, long created, long modified, boolean ending, boolean coalesced,
-            String why) {
-        static final Extra NONE = new Extra("", 0, 0, 0, false, false, "");
-    }
-
+        long revision, long epoch, String owner, String cause, String sessionId, long barrier, long created,
+        long modified, boolean ending, boolean coalesced, String why) {
     /** The type of an event. A watch first lists the current state, and then reports changes. */
     public enum Kind {
         /** A listing of the current state begins. Discard your own state, because changes may have been missed. */
@@ -41,13 +44,12 @@ public record Event(Kind kind, String cursor, String space, String what, String 
     static Event of(Kind kind, String cursor, Json json) {
         json.size();
         long modified = json.get("modified").digits(json.get("what").is("put") ? json.get("revision").digits(0) : 0);
-        var event = new Event(kind, cursor, json.get("space").text(""), json.get("what").text(""),
+        return new Event(kind, cursor, json.get("space").text(""), json.get("what").text(""),
                 json.get("key").text(""), json.content(), json.get("value_hex").text(""),
                 json.get("revision").digits(0), json.get("epoch").digits(0), json.get("owner").text(""),
-                json.get("cause").text(""));
-        return Extras.attach(event, new Extra(json.get("session_id").text(""), json.get("barrier").digits(0),
+                json.get("cause").text(""), json.get("session_id").text(""), json.get("barrier").digits(0),
                 json.get("created").digits(0), modified, json.get("ending").flag(), json.get("coalesced").flag(),
-                json.get("why").text("")));
+                json.get("why").text(""));
     }
 
     boolean setsKey() {
@@ -60,48 +62,5 @@ public record Event(Kind kind, String cursor, String space, String what, String 
 
     private boolean isOfKey() {
         return space.equals("ephemeral") || space.equals("lasting");
-    }
-
-    /** {@return the ID of the session that the event refers to} */
-    public String sessionId() {
-        return Extras.of(this, Extra.NONE).sessionId;
-    }
-
-    /** {@return the epoch below which every grant of the key has ended} */
-    public long barrier() {
-        return Extras.of(this, Extra.NONE).barrier;
-    }
-
-    /** {@return the revision at which the key was created} */
-    public long created() {
-        return Extras.of(this, Extra.NONE).created;
-    }
-
-    /** {@return the key's own revision} Pass it to {@link Write#ifRevision} for compare-and-set. */
-    public long modified() {
-        return Extras.of(this, Extra.NONE).modified;
-    }
-
-    /** {@return whether the session has ended, so that the key is about to be released or deleted} */
-    public boolean ending() {
-        return Extras.of(this, Extra.NONE).ending;
-    }
-
-    /** {@return whether the watch has skipped older changes that this change supersedes} */
-    public boolean coalesced() {
-        return Extras.of(this, Extra.NONE).coalesced;
-    }
-
-    /** {@return the reason for a listing} After any reason other than {@code asked}, you may have missed changes. */
-    public String why() {
-        return Extras.of(this, Extra.NONE).why;
-    }
-
-    @Override
-    public String toString() {
-        return "Event[kind=" + kind + ", cursor=" + cursor + ", space=" + space + ", what=" + what + ", key=" + key
-                + ", value=" + value + ", valueHex=" + valueHex + ", revision=" + revision + ", epoch=" + epoch
-                + ", owner=" + owner + ", cause=" + cause + ", modified=" + modified() + ", coalesced=" + coalesced()
-                + "]";
     }
 }

@@ -87,7 +87,12 @@ interface Inbox<T> {
         public Optional<Leader> poll() {
             var before = shown;
             shown = newest;
-            return newest == null || newest.equals(before) ? null : newest;
+            return newest == null || (before != null && newsIn(newest).equals(newsIn(before))) ? null : newest;
+        }
+
+        /** A listing after a broken connection may differ only in the state of the leader's session. */
+        private static Optional<List<?>> newsIn(Optional<Leader> view) {
+            return view.map(leader -> List.of(leader.epoch(), leader.value(), leader.valueHex()));
         }
     }
 

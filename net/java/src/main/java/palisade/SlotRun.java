@@ -14,36 +14,20 @@ import java.util.OptionalInt;
  * @param epoch the epoch of the run's grant
  * @param owner the name of the client that started the run, or empty
  * @param time when the run ended, or when it started if it is still running
+ * @param key the name of the job
+ * @param status the exit status of a run that is done or failed
+ * @param ago how long before the read {@code time} was
  */
-public record SlotRun(String slot, String state, long tries, long epoch, String owner, Instant time) {
-    private record Extra(String key, OptionalInt status, Duration ago) {
-        static final Extra NONE = new Extra("", OptionalInt.empty(), Duration.ZERO);
-    }
-
+public record SlotRun(String slot, String state, long tries, long epoch, String owner, Instant time, String key,
+        OptionalInt status, Duration ago) {
     static SlotRun of(Json json) {
         try {
-            var run = new SlotRun(json.get("slot").text(), json.get("state").text(), json.get("tries").number(),
-                    json.get("epoch").digits(), json.get("owner").text(""), Instant.parse(json.get("time").text()));
-            return Extras.attach(run, new Extra(json.get("key").text(""),
-                    json.has("status") ? OptionalInt.of((int) json.get("status").number()) : OptionalInt.empty(),
-                    json.get("ago_ms").millis()));
+            var status = json.has("status") ? OptionalInt.of((int) json.get("status").number()) : OptionalInt.empty();
+            return new SlotRun(json.get("slot").text(), json.get("state").text(), json.get("tries").number(),
+                    json.get("epoch").digits(), json.get("owner").text(""), Instant.parse(json.get("time").text()),
+                    json.get("key").text(""), status, json.get("ago_ms").millis());
         } catch (DateTimeParseException e) {
             throw new Json.Mismatch();
         }
-    }
-
-    /** {@return the name of the job} */
-    public String key() {
-        return Extras.of(this, Extra.NONE).key;
-    }
-
-    /** {@return the exit status of a run that is done or failed} */
-    public OptionalInt status() {
-        return Extras.of(this, Extra.NONE).status;
-    }
-
-    /** {@return how long before the read {@code time} was} */
-    public Duration ago() {
-        return Extras.of(this, Extra.NONE).ago;
     }
 }

@@ -118,7 +118,7 @@ public final class Trace {
         }
         meet(null, isPool);
         ahead = null; // The calls for a busy key would form an endless chain.
-        self = claim == null ? null : new Holder(claim.session.id, claim.session.all.owner, claim.answer.epoch, false);
+        self = claim == null ? null : Holder.of(claim, false);
         hub.defer(() -> {
             spans.endWait(outcome.name().toLowerCase(Locale.ROOT), holder, isPool);
             if (outcome == Outcome.GRANTED) {

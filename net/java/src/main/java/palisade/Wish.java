@@ -82,7 +82,7 @@ final class Wish {
             } else if (outage == null && session.proxies.hub.stopping.isSet()) {
                 throw Failure.CLOSED; // A job's grant is recorded as stopped instead, so that it uses no attempt.
             } else {
-                turn.hold(new Holder(session.id, session.all.owner, claim.answer.epoch, isShared));
+                turn.hold(Holder.of(claim, isShared));
                 claim.isGiven = true;
             }
             return claim;

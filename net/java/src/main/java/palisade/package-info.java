@@ -7,9 +7,5 @@
  *
  * <p>Failures are reported as the unchecked {@link palisade.PalisadeException} and its subclasses. Epochs and revisions
  * are unsigned {@code long} values.
- *
- * <p>Some methods of records, such as {@code modified()} and {@code coalesced()} of {@link palisade.Event}, are not
- * record components. Record patterns, {@code equals} and serialization use only the components. On a record that you
- * construct or deserialize, the other methods return empty, zero or false.
  */
 package palisade;

@@ -163,6 +163,10 @@ final class LockTests {
         }
     }
 
+    private static Optional<Leader> leaderOf(Leadership term, String value) {
+        return Optional.of(new Leader(value, "test", term.epoch(), "", term.claim.session.id, "live"));
+    }
+
     void aCandidateIsInterruptedByALossAndCampaignsAgain() throws Exception {
         var terms = new LinkedBlockingQueue<Leadership>();
         var steps = new LinkedBlockingQueue<String>();
@@ -177,7 +181,7 @@ final class LockTests {
                 }
             }, loss -> steps.add("lost"), leaders::add);
             lose(terms.take());
-            var leader = Optional.of(new Leader("me", "test", terms.take().epoch()));
+            var leader = leaderOf(terms.take(), "me");
             until(() -> leaders.take().equals(leader));
             candidate.close();
             candidate.await();
@@ -225,7 +229,7 @@ final class LockTests {
                 fails(BusyException.class, () -> client.campaign(key, "other", Duration.ZERO));
                 leadership.proclaim("a");
                 leadership.setNote("no change of the leader");
-                equal(leaders.next(), Optional.of(new Leader("a", "test", leadership.epoch())));
+                equal(leaders.next(), leaderOf(leadership, "a"));
                 leadership.proclaim("b");
                 equal(leaders.next(), client.leader(key));
             }

@@ -1,53 +1,50 @@
 package palisade;
 
 import static palisade.Suite.equal;
-import static palisade.Suite.has;
-import static palisade.Suite.until;
 
-import java.lang.ref.WeakReference;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
+import java.util.Map;
 import java.util.stream.Collectors;
 
-/** The public records, and their fields that are not components. */
+/** The public records. */
 final class RecordTests {
-    private record Sample(int number) {
-    }
-
     private static void hasComponents(Class<? extends Record> type, String expected) {
         equal(Arrays.stream(type.getRecordComponents()).map(it -> it.getType().getSimpleName() + " " + it.getName())
                 .collect(Collectors.joining(", ")), expected);
     }
 
-    /** A record pattern lists every component. Put a new field into {@link Extras}. */
+    /** A record pattern lists every component, so a new component needs an upgrade step in the changelog. */
     void theReleasedComponentsNeverChange() {
-        hasComponents(Description.class,
-                "String keyClass, String resource, long epoch, long holding, List holders, long waiting");
+        hasComponents(Description.class, "String keyClass, String resource, long epoch, long holding, List holders, "
+                + "long waiting, List waiters, List transitions, String value, String valueHex");
         hasComponents(Event.class, "Kind kind, String cursor, String space, String what, String key, String value, "
-                + "String valueHex, long revision, long epoch, String owner, String cause");
-        hasComponents(Holder.class, "String sessionId, String owner, long epoch, boolean shared");
+                + "String valueHex, long revision, long epoch, String owner, String cause, String sessionId, "
+                + "long barrier, long created, long modified, boolean ending, boolean coalesced, String why");
+        hasComponents(Holder.class, "String sessionId, String owner, long epoch, boolean shared, "
+                + "String incarnation, Duration held, String standing");
         hasComponents(Item.class, "String key, String value, String valueHex, boolean lasting, String owner, "
-                + "long created, long modified");
-        hasComponents(Leader.class, "String value, String owner, long epoch");
-        hasComponents(SlotRun.class, "String slot, String state, long tries, long epoch, String owner, Instant time");
+                + "long created, long modified, String sessionId, boolean ending");
+        hasComponents(Leader.class,
+                "String value, String owner, long epoch, String valueHex, String sessionId, String standing");
+        hasComponents(SlotRun.class, "String slot, String state, long tries, long epoch, String owner, Instant time, "
+                + "String key, OptionalInt status, Duration ago");
     }
 
-    void equalRecordsKeepTheirOwnExtraFields() {
-        var first = Event.of(Event.Kind.ROW, "", Json.parse("{\"modified\":\"7\",\"coalesced\":true}"));
-        var second = Event.of(Event.Kind.ROW, "", Json.parse("{\"modified\":\"8\"}"));
-        var constructed = new Event(Event.Kind.ROW, "", "", "", "", "", "", 0, 0, "", "");
-        System.gc();
-        equal(List.of(first, second), List.of(constructed, constructed));
-        equal(List.of(first.modified(), second.modified(), constructed.modified()), List.of(7L, 8L, 0L));
-        has(first, "modified=7, coalesced=true");
+    private static Event leads(String epoch, String valueHex, boolean isEnding) {
+        return Event.of(Event.Kind.ROW, "", new Json(Map.of("space", "lock", "what", "leads", "epoch", epoch,
+                "value_hex", valueHex, "ending", isEnding)));
     }
 
-    void extraFieldsBecomeGarbageAfterTheirRecord() throws Exception {
-        var fields = new WeakReference<>(Extras.of(Extras.attach(new Sample(1), new Sample(2)), new Sample(0)));
-        until(() -> {
-            System.gc();
-            Extras.attach(new Sample(3), new Sample(4));
-            return fields.refersTo(null);
-        });
+    void anObserverReportsOnlyANewLeaderOrValue() {
+        var leaders = new Inbox.Leaders();
+        var isReported = new ArrayList<Boolean>();
+        for (var event : List.of(leads("1", "ff", false), leads("1", "ff", true), leads("1", "fe", true),
+                leads("2", "fe", true))) {
+            leaders.add(event);
+            isReported.add(leaders.poll() != null);
+        }
+        equal(isReported, List.of(true, false, true, true));
     }
 }

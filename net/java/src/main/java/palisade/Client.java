@@ -286,13 +286,19 @@ public final class Client extends Reads implements AutoCloseable {
 
     /**
      * Starts a candidate as {@link #lead(String, String, Work)} does, for {@linkplain Work.Returning work with a
-     * result}. A future is treated as {@link #leadAsync(String, String, Function)} describes.
+     * result}. If that is a future, the term lasts until the future completes or the leadership is lost.
+     *
+     * <p>The client cannot interrupt a future's work. Use {@link Hold#shouldStop} or {@link Hold#onLost}, which also
+     * report that the candidate was closed.
      */
     public Candidate lead(String key, String value, Work.Returning<Leadership, Exception> onElected) {
         return lead(key, value, onElected, null, null);
     }
 
-    /** The same as {@link #lead(String, String, Work, Consumer, Consumer)}, for work with a result. */
+    /**
+     * The same as {@link #lead(String, String, Work, Consumer, Consumer)}, for work with a result. After a loss,
+     * {@code onLost} is called without waiting for a future.
+     */
     public Candidate lead(String key, String value, Work.Returning<Leadership, Exception> onElected,
             Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
         return lead(key, value, null, onElected, onLost, onLeader);
@@ -318,39 +324,10 @@ public final class Client extends Reads implements AutoCloseable {
         return lead(key, value, maxHold, fenceAt, (Work<Leadership, Exception>) onElected, onLost, onLeader);
     }
 
-    /**
-     * Starts a candidate as {@link #lead(String, String, Work)} does, for work that returns a future. Each term lasts
-     * until that future completes or the leadership is lost.
-     *
-     * <p>The client cannot interrupt a future's work. Use {@link Hold#shouldStop} or {@link Hold#onLost}, which also
-     * report that the candidate was closed.
-     */
+    /** The same as {@link #lead(String, String, Work.Returning)}, for a function that always returns a future. */
     public Candidate leadAsync(String key, String value, Function<Leadership, ? extends CompletionStage<?>> onElected) {
-        return leadAsync(key, value, null, onElected, null, null);
-    }
-
-    /**
-     * Starts a candidate as {@link #leadAsync(String, String, Function)} does, with the further parameters of
-     * {@link #lead(String, String, Duration, Work, Consumer, Consumer)}. After a loss, {@code onLost} is called without
-     * waiting for the future.
-     */
-    public Candidate leadAsync(String key, String value, Duration maxHold,
-            Function<Leadership, ? extends CompletionStage<?>> onElected, Consumer<? super LostException> onLost,
-            Consumer<Optional<Leader>> onLeader) {
-        return leadAsync(key, value, maxHold, FenceAt.NOWHERE, onElected, onLost, onLeader);
-    }
-
-    /**
-     * Starts a candidate as {@link #leadAsync(String, String, Duration, Function, Consumer, Consumer)} does, which
-     * takes over as {@link #lead(String, String, FenceAt, Work)} describes.
-     */
-    public Candidate leadAsync(String key, String value, Duration maxHold, FenceAt fenceAt,
-            Function<Leadership, ? extends CompletionStage<?>> onElected, Consumer<? super LostException> onLost,
-            Consumer<Optional<Leader>> onLeader) {
         Objects.requireNonNull(onElected);
-        return lead(key, value, maxHold, fenceAt,
-                leadership -> Objects.requireNonNull(onElected.apply(leadership), "the work's future"),
-                onLost, onLeader);
+        return lead(key, value, leadership -> Objects.requireNonNull(onElected.apply(leadership), "the work's future"));
     }
 
     /**

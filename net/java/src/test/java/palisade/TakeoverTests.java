@@ -212,7 +212,7 @@ final class TakeoverTests {
     void closingACandidateInterruptsItsTakeover() throws Exception {
         var begun = new CountDownLatch(1);
         try (var client = client()) {
-            var candidate = client.leadAsync(key, "me", null, FenceAt.of((fence, cluster) -> {
+            var candidate = client.lead(key, "me", null, FenceAt.of((fence, cluster) -> {
                 begun.countDown();
                 Thread.sleep(Long.MAX_VALUE);
             }), leadership -> CompletableFuture.completedFuture(calls.add("work")), null, null);

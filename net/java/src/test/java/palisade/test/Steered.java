@@ -79,7 +79,7 @@ record Steered(Client client, Command command, Thing thing) {
     }
 
     void lead() {
-        var candidate = command.flag("future") ? client.leadAsync(command.text("key"), command.text("value"),
+        var candidate = command.flag("future") ? client.lead(command.text("key"), command.text("value"),
                 command.maxHold(), this::future, null, null) : leadInThread();
         thing.made.complete(candidate);
         begin(() -> {

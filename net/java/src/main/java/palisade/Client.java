@@ -170,8 +170,7 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
-     * Waits until this client is the leader of an election, but no longer than {@code timeout}. Other clients read
-     * {@code value} with {@link #leader} or {@link #observe}. To resign, close the leadership.
+     * Waits as {@link #campaign(String, String)} does, but no longer than {@code timeout}.
      *
      * @throws BusyException if another candidate is still the leader when the timeout expires
      */
@@ -180,12 +179,10 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
-     * Waits until this client is the leader of an election, and limits the length of the term.
+     * Waits as {@link #campaign(String, String, Duration)} does, and limits the length of the term.
      *
-     * @param value the value to publish, which other clients read with {@link #leader} or {@link #observe}
      * @param timeout how long to wait, or null for no limit
      * @param maxHold how long after the grant the leadership is lost and released, or null for no limit
-     * @throws BusyException if another candidate is still the leader when the timeout expires
      */
     public Leadership campaign(String key, String value, Duration timeout, Duration maxHold)
             throws InterruptedException {
@@ -234,11 +231,8 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
-     * Starts a daemon thread that campaigns repeatedly, with callbacks for a lost leadership and for changes of leader.
-     * {@link #lead(String, String, Work)} describes when the candidate resigns and stops.
+     * Starts a candidate as {@link #lead(String, String, Work)} does, with further callbacks.
      *
-     * @param value the value to publish, which other clients read with {@link #leader} or {@link #observe}
-     * @param onElected runs whenever this client is the leader, and is interrupted if the leadership is lost
      * @param onLost is called after a loss, once {@code onElected} has returned. May be null
      * @param onLeader is called in a separate thread with the current leader (empty if there is none), and again after
      *     each change. May be null
@@ -249,15 +243,9 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
-     * Starts a daemon thread that campaigns repeatedly, and limits the length of each term.
-     * {@link #lead(String, String, Work)} describes when the candidate resigns and stops.
+     * Starts a candidate as {@link #lead(String, String, Work, Consumer, Consumer)} does, and limits each term.
      *
-     * @param value the value to publish, which other clients read with {@link #leader} or {@link #observe}
      * @param maxHold how long after the grant each leadership is lost and released, or null for no limit
-     * @param onElected runs whenever this client is the leader, and is interrupted if the leadership is lost
-     * @param onLost is called after a loss, once {@code onElected} has returned. May be null
-     * @param onLeader is called in a separate thread with the current leader (empty if there is none), and again after
-     *     each change. May be null
      */
     public Candidate lead(String key, String value, Duration maxHold, Work<Leadership, Exception> onElected,
             Consumer<? super LostException> onLost, Consumer<Optional<Leader>> onLeader) {
@@ -489,16 +477,12 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
-     * Updates a lasting key by compare-and-set as part of a larger write, and returns the new value. After a conflict
-     * on {@code key}, the client reads the key and calls {@code change} again, so {@code change} should have no side
-     * effects.
+     * Updates a key as {@link #update(String, Function)} does, as part of a larger write.
      *
-     * @param change receives the current value (empty if the key does not exist), and returns the new value
      * @param with the guards and changes to apply together with the update. Its timeout covers the whole call
      * @throws ConflictException if {@code key} still conflicts when the timeout expires, or a revision guard in
      *     {@code with} fails
      * @throws LostException if {@code with} requires a grant that is no longer held
-     * @throws UnavailableException if the cluster did not respond in time. The write may have been applied
      */
     public String update(String key, Function<Optional<String>, String> change, Write with)
             throws InterruptedException {
@@ -549,8 +533,7 @@ public final class Client extends Reads implements AutoCloseable {
     }
 
     /**
-     * Opens a feed of events for the locks, keys and notes with a prefix, resuming after a cursor. After a broken
-     * connection, the events of the last revision may be repeated.
+     * Opens a feed as {@link #watch(String)} does, but resumes after a cursor.
      *
      * @param cursor the {@link Event#cursor} of the last event that you handled, or empty to start with the current
      *     state
@@ -559,13 +542,7 @@ public final class Client extends Reads implements AutoCloseable {
         return new Feed<>(proxies, "prefix", prefix, Objects.requireNonNull(cursor), new Inbox.Events());
     }
 
-    /**
-     * Opens a feed of events for exactly one key. After a broken connection, the events of the last revision may be
-     * repeated.
-     *
-     * @param cursor the {@link Event#cursor} of the last event that you handled, or empty to start with the current
-     *     state
-     */
+    /** Opens a feed as {@link #watch(String, String)} does, for exactly one key. */
     public Feed<Event> watchKey(String key, String cursor) {
         return new Feed<>(proxies, "key", key, Objects.requireNonNull(cursor), new Inbox.Events());
     }

@@ -42,14 +42,7 @@ public final class Feed<T> implements AutoCloseable {
         return take(Clock.NEVER);
     }
 
-    /**
-     * Waits for the next update, but no longer than {@code timeout}.
-     *
-     * @return the update, or an empty {@code Optional} if the timeout expired first
-     * @throws RefusedException if the watch is not allowed
-     * @throws UnavailableException if the cluster has never responded to this client
-     * @throws IllegalStateException if the feed or the client is closed
-     */
+    /** Waits as {@link #next()} does, but returns an empty {@code Optional} if {@code timeout} expires first. */
     public Optional<T> next(Duration timeout) throws InterruptedException {
         return Optional.ofNullable(take(Clock.after(Clock.notNegative(timeout, "the timeout"))));
     }

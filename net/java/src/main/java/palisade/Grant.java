@@ -119,26 +119,12 @@ public abstract sealed class Grant extends Hold permits Lock, Leadership, Run {
         return client.write(write.ifHeld(this));
     }
 
-    /**
-     * Sets a lasting key if this grant is still held, and returns the key's new revision. The key must be in the same
-     * shard as this grant's key.
-     *
-     * @throws LostException if this grant is no longer held. Nothing was changed
-     * @throws UnavailableException if the cluster did not confirm the write, which may have been applied
-     */
+    /** Calls {@link Client#set} under the conditions of {@link #write}. */
     public final long set(String key, String value) throws InterruptedException {
         return write(new Write().set(key, value));
     }
 
-    /**
-     * Updates a lasting key by compare-and-set if this grant is still held, and returns the new value. The key must be
-     * in the same shard as this grant's key. After a conflict, {@code change} is called again, so it should have no
-     * side effects.
-     *
-     * @param change receives the current value (empty if the key does not exist), and returns the new value
-     * @throws LostException if this grant is no longer held. Nothing was changed
-     * @throws UnavailableException if the cluster did not respond in time. The write may have been applied
-     */
+    /** Calls {@link Client#update(String, Function)} under the conditions of {@link #write}. */
     public final String update(String key, Function<Optional<String>, String> change) throws InterruptedException {
         return client.update(key, change, new Write().ifHeld(this));
     }

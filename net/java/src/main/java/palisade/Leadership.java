@@ -17,9 +17,7 @@ public final class Leadership extends Grant implements AutoCloseable {
     }
 
     /**
-     * Resigns, so that the next candidate can lead, and waits at most 10 s for the cluster's confirmation. After that
-     * time or an interrupt, the resignation continues in the background. The thread keeps its interrupt status. A
-     * second call releases nothing.
+     * Resigns, so that the next candidate can lead. The call waits for the cluster as {@link Lock#close} does.
      *
      * @throws LostException if the leadership was already lost, so your work may have overlapped with another leader's
      */

@@ -27,12 +27,7 @@ public final class Locks extends Hold implements AutoCloseable {
                 .orElseThrow(() -> new NoSuchElementException(Failure.quoted(key) + " is not one of the locked keys"));
     }
 
-    /**
-     * Releases all locks, and waits at most 10 s for the cluster's confirmation. After that time or an interrupt, the
-     * releases continue in the background. The thread keeps its interrupt status. A second call releases nothing.
-     *
-     * @throws LostException if any lock was already lost, so your work may have overlapped with another holder's
-     */
+    /** Releases all locks together, each as {@link Lock#close} does. */
     @Override
     public void close() {
         release();

@@ -35,9 +35,7 @@ public final class Registration extends Hold implements AutoCloseable {
     }
 
     /**
-     * Deletes the key, and waits at most 10 s for the cluster's confirmation. After that time or an interrupt, the
-     * deletion continues in the background. The thread keeps its interrupt status. A second call deletes nothing.
-     * A key that another client has taken is left alone.
+     * Deletes the key, unless another client has taken it. The call waits for the cluster as {@link Lock#close} does.
      *
      * @throws LostException if the registration was already lost
      */

@@ -37,9 +37,8 @@ public final class PalisadeLockRegistry implements ExpirableLockRegistry, Renewa
     }
 
     /**
-     * Creates a registry that adds clients when it has too many keys for one client.
+     * Creates a registry like {@link #PalisadeLockRegistry(Client, String)}, which adds clients for further keys.
      *
-     * @param prefix the start of all keys, such as {@code "spring/"}. Registries with the same prefix share their locks
      * @param overflow builds further clients, which must use the same cluster as {@code client}. May be null
      */
     public PalisadeLockRegistry(Client client, String prefix, Client.Builder overflow) {

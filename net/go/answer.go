@@ -237,9 +237,8 @@ func (d deferral) Unwrap() error { return d.error }
 
 // retryAfter is how long the URL that has failed in this way wants to be left alone.
 func retryAfter(err error) time.Duration {
-	var d deferral
-	var no *refusal
-	if !errors.As(err, &d) && errors.As(err, &no) {
+	d, isDeferral := errors.AsType[deferral](err)
+	if no, ok := errors.AsType[*refusal](err); ok && !isDeferral {
 		d.rest = time.Duration(min(no.RetryAfterMs, restMax.Milliseconds())) * time.Millisecond
 	}
 	return min(max(d.rest, 0), restMax)

@@ -191,11 +191,7 @@ func (r *refusal) Unwrap() error { return &r.Problem }
 
 // refused returns the refusal in err if it has this code.
 func refused(err error, code string) *refusal {
-	if err == nil {
-		return nil // Before r, which is allocated.
-	}
-	var r *refusal
-	if errors.As(err, &r) && r.Code == code {
+	if r, ok := errors.AsType[*refusal](err); ok && r.Code == code {
 		return r
 	}
 	return nil
@@ -203,33 +199,30 @@ func refused(err error, code string) *refusal {
 
 // hasStatus tells whether err is an answer with this status, whether it is real or not.
 func hasStatus(err error, status int) bool {
-	var r *refusal
-	return errors.Is(err, page(status)) || (errors.As(err, &r) && r.Status == status)
+	r, ok := errors.AsType[*refusal](err)
+	return errors.Is(err, page(status)) || (ok && r.Status == status)
 }
 
 // isFinal tells whether err is a refusal that asking again, here or at another proxy, would get too.
 func isFinal(err error) bool {
-	var r *refusal
-	return errors.As(err, &r) && !isPassing(r.Status) && !isDoubtful(r)
+	r, ok := errors.AsType[*refusal](err)
+	return ok && !isPassing(r.Status) && !isDoubtful(r)
 }
 
 // isDoubtful tells whether err is a refusal that may be the fault of one proxy.
 func isDoubtful(err error) bool {
-	var r *refusal
-	return errors.As(err, &r) && (r.Status == http.StatusUnauthorized || r.Code == "no_route" ||
+	r, ok := errors.AsType[*refusal](err)
+	return ok && (r.Status == http.StatusUnauthorized || r.Code == "no_route" ||
 		r.Code == "foreign_origin" || (r.Code == "bad_request" && r.Field == ""))
 }
 
 // hadNoEffect tells whether an attempt that has ended in this way is known to have changed nothing.
 func hadNoEffect(err error) bool {
-	if err == nil {
-		return false // Before r, which is allocated.
-	}
-	var r *refusal
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*refusal](err); ok {
 		return (r.Status < 500 && r.Status != http.StatusGone) || r.Code == "not_yet"
 	}
-	return errors.As(err, new(unsent))
+	_, isUnsent := errors.AsType[unsent](err)
+	return isUnsent
 }
 
 // unsent is the failure of an attempt that got no connection.

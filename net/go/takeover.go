@@ -196,8 +196,7 @@ var (
 
 // mayPass tells whether a takeover that has failed in this way can succeed with a later grant.
 func mayPass(err error) bool {
-	var refusal *gateRefusal
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*gateRefusal](err); ok {
 		return refusal.mayPass
 	}
 	if refusal := sqlErrorIn(err); refusal != nil {

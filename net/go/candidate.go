@@ -60,11 +60,9 @@ func (c *Client) Lead(ctx context.Context, candidate Candidate) error {
 	c.proxies.candidates.Add(1)
 	defer c.proxies.candidates.Add(-1)
 	if candidate.OnLeader != nil {
-		observer.Add(1)
-		go func() {
-			defer observer.Done()
+		observer.Go(func() {
 			stop(c.outlast(ctx, "cannot campaign", candidate.Key, func() error { return c.report(ctx, candidate) }))
-		}()
+		})
 	}
 	options := CampaignOptions{MaxHold: candidate.MaxHold, FenceAt: candidate.FenceAt}
 	for outages := 0; ctx.Err() == nil; pause(ctx, outages) {

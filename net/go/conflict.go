@@ -1,9 +1,6 @@
 package palisade
 
-import (
-	"context"
-	"encoding/json"
-)
+import "context"
 
 const conflictsMax = 1000 // How many conflicts a client logs.
 
@@ -21,7 +18,7 @@ type ResourceConflict struct {
 // readConflict returns nil unless the object names another key.
 func readConflict(object []byte) *ResourceConflict {
 	var conflict ResourceConflict
-	if json.Unmarshal(object, &conflict) != nil || conflict.Other == "" {
+	if unmarshal(object, &conflict) != nil || conflict.Other == "" {
 		return nil
 	}
 	return &conflict

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"slices"
@@ -25,12 +24,10 @@ type family struct {
 	refusal error         // Set before settled is closed.
 }
 
-func newFamily(c *Client) (*family, error) {
+func newFamily(c *Client) *family {
 	secret := make([]byte, 16)
-	if _, err := rand.Read(secret); err != nil {
-		return nil, fmt.Errorf("palisade: cannot generate a session secret: %w", err)
-	}
-	return &family{client: c, secret: hex.EncodeToString(secret), settled: make(chan struct{})}, nil
+	rand.Read(secret)
+	return &family{client: c, secret: hex.EncodeToString(secret), settled: make(chan struct{})}
 }
 
 // leave takes a session that has ended. The tie outlasts the last session, whose work may still be stopping.

@@ -27,11 +27,7 @@ func (g *group) spawn(work func()) bool {
 	if g.ctx.Err() != nil {
 		return false
 	}
-	g.running.Add(1)
-	go func() {
-		defer g.running.Done()
-		work()
-	}()
+	g.running.Go(work)
 	return true
 }
 

@@ -3,7 +3,6 @@ package palisade
 import (
 	"cmp"
 	"fmt"
-	"net"
 	"net/netip"
 	"net/url"
 	"strconv"
@@ -75,11 +74,9 @@ func parseAddress(typed string) (address, bool) {
 	if u.User != nil || strings.ContainsAny(typed, " ;") || u.RawQuery != "" || u.Fragment != "" {
 		return address{}, false
 	}
-	if u.Port() != "" {
-		_, _, notSplit := net.SplitHostPort(u.Host)
-		if _, err := strconv.ParseUint(u.Port(), 10, 16); err != nil || notSplit != nil {
-			return address{}, false
-		}
+	port := cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
+	if _, err := strconv.ParseUint(port, 10, 16); err != nil {
+		return address{}, false
 	}
 	ip, _ := netip.ParseAddr(u.Hostname())
 	private := u.Scheme == "https" || ip.IsLoopback() || strings.EqualFold(u.Hostname(), "localhost")
@@ -91,7 +88,7 @@ func parseAddress(typed string) (address, bool) {
 		base:      (&url.URL{Scheme: u.Scheme, Host: u.Host}).String() + prefix,
 		authority: authority,
 		host:      u.Hostname(),
-		port:      cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme]),
+		port:      port,
 		private:   private,
 	}, true
 }

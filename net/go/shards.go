@@ -159,11 +159,7 @@ func (c *Client) sessionOrNew(at shard, key string) (*session, error) {
 	}
 	// A secret that has been used in a shard would find the old session there.
 	if c.family == nil || (old != nil && old.family == c.family) {
-		f, err := newFamily(c)
-		if err != nil {
-			return nil, err
-		}
-		c.family = f
+		c.family = newFamily(c)
 	}
 	s := newSessionLocked(c, c.family, at, key)
 	c.sessions[at.Number], c.family.members = s, append(c.family.members, s)

@@ -3,12 +3,10 @@ package palisade
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
 	"time"
-	"unicode/utf8"
 )
 
 // A proxy sends an event every 5 s.
@@ -203,10 +201,7 @@ func (w *watch) deliver(m message, hasNext bool) error {
 	}
 	switch EventKind(m.name) {
 	case Listing, Row, Listed, Change, Progress:
-		if !utf8.ValidString(m.data) {
-			return errors.New("an event is not UTF-8")
-		}
-		if err := json.Unmarshal([]byte(m.data), &wire); err != nil {
+		if err := unmarshal([]byte(m.data), &wire); err != nil {
 			return fmt.Errorf("an event is malformed: %w", err)
 		}
 	case "error":

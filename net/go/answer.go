@@ -130,38 +130,30 @@ func receive(response *http.Response, a *attempt) (answer reply, err error) {
 	}
 	answer.cluster = strings.ToLower(response.Header.Get("Palisade-Cluster"))
 	r, status := a.request, response.StatusCode
-	var body []byte
+	var isReal bool
 	switch {
 	case status == http.StatusOK && r.path == watchPath:
-		if kind, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type")); kind != "text/event-stream" {
-			return answer, unreal(status)
-		}
-		answer.result = &stream{response.Body, a}
-		return answer, needEcho(isEchoed, status)
+		kind, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
+		answer.result, isReal = &stream{response.Body, a}, kind == "text/event-stream"
 	case status == http.StatusOK && r.path == tiePath:
 		lines := bufio.NewReader(response.Body)
-		body, _ = lines.ReadSlice('\n')
+		first, _ := lines.ReadSlice('\n')
 		answer.result = &stream{lines, a}
+		isReal = answer.readBody(r, status, first)
 	default:
-		if body, err = readUpTo(response, int64(r.answerSize())); err != nil {
+		body, err := readUpTo(response, int64(r.answerSize()))
+		if err != nil {
 			return answer, err
 		}
+		isReal = answer.readBody(r, status, body)
 	}
-	if !answer.readBody(r, status, body) {
-		return answer, unreal(status)
-	}
-	return answer, needEcho(isEchoed, status)
-}
-
-// needEcho is the last check of an answer that looks real.
-func needEcho(isEchoed bool, status int) error {
 	switch {
-	case isEchoed:
-		return nil
-	case isPassing(status):
-		return page(status)
+	case isReal && isEchoed:
+		return answer, nil
+	case isReal && !isPassing(status):
+		return answer, misfit{unechoed{page(status)}}
 	}
-	return misfit{unechoed{page(status)}}
+	return answer, unreal(status)
 }
 
 func readUpTo(response *http.Response, most int64) ([]byte, error) {

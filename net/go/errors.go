@@ -146,8 +146,6 @@ func (p *Problem) Error() string {
 	switch {
 	case p.Code == "limit_reached" && p.Cause == "keys_per_session":
 		return withHint(text, "release some keys, or use an additional client")
-	case p.Code == "bad_request" && p.Field == "tickets":
-		return withHint(text, "upgrade the proxy, or let fewer callers of this client wait")
 	case p.Code == "no_route":
 		return withHint(text, "check the URL")
 	case p.Code == "unauthenticated":

@@ -144,12 +144,12 @@ func TestOnlyAFewCallersOfAKeyAreAdmittedExceptForReaders(t *testing.T) {
 	}
 }
 
-func TestAWaitThatAnOlderProxyFindsTooLongFailsItsCallers(t *testing.T) {
+func TestARefusedWaitFailsItsCallers(t *testing.T) {
 	m := newMock(t)
 	m.will(acquirePath, isQueued)
 	m.will(waitPath, problem(400, "bad_request", `,"field":"tickets"`))
 	_, err := connect(t, Config{URL: m.URL}).Lock(background, "k", fenced)
-	says(t, err, "upgrade the proxy")
+	says(t, err, "bad_request")
 	has(t, <-m.got(releasePath), `"ticket":1`)
 }
 

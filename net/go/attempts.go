@@ -2,7 +2,6 @@ package palisade
 
 import (
 	"context"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -118,7 +117,7 @@ func (f *flight) close(from, to int) {
 func (f *flight) next() (best *route, calls []*call, rest time.Duration) {
 	f.ps.mu.Lock()
 	defer f.ps.mu.Unlock()
-	now, rest := f.ps.now(), math.MaxInt64
+	now, rest := f.ps.now(), never
 	for _, e := range f.ps.endpoints {
 		if !slices.ContainsFunc(f.calls, func(c *call) bool { return c.restLocked(e) <= now }) {
 			for _, c := range f.calls {

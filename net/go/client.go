@@ -170,6 +170,7 @@ func New(config Config) (*Client, error) {
 
 		slotLanes:   map[int]*lane{},
 		abandoned:   map[int]*abandonedWrites{},
+		conflicts:   map[[2]string]bool{},
 		releaseTime: 10 * time.Second,
 		placePause:  5 * time.Second,
 		closeGrace:  min(max(cmp.Or(config.CloseGrace, 5*time.Second), 0), foreverHold),

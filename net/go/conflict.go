@@ -30,9 +30,6 @@ func (c *Client) warnOfConflict(ctx context.Context, key string, conflict *Resou
 	c.mu.Lock()
 	isNew := !c.conflicts[pair] && len(c.conflicts) < conflictsMax
 	if isNew {
-		if c.conflicts == nil {
-			c.conflicts = make(map[[2]string]bool)
-		}
 		c.conflicts[pair] = true
 	}
 	c.mu.Unlock()

@@ -19,13 +19,6 @@ type Hold struct {
 	block  block    // Open while the program has this level of a grant.
 }
 
-// init makes h the first level of a key.
-func (h *Hold) init(all *levels, s *session, key string, giveUp func() *task) {
-	h.levels = all
-	h.session, h.key, h.giveUp, h.first = s, key, giveUp, h
-	h.ctx, h.end = context.WithCancelCause(s.ctx)
-}
-
 // Context returns a context that ends when the hold is lost or released. Do your work under this context. After the
 // context has ended, [context.Cause] returns the same error as [Hold.Err].
 //

@@ -103,9 +103,7 @@ func (r Reader) listing(ctx context.Context, prefix string) ([]Item, error) {
 		return nil, fmt.Errorf("%w: the list was interrupted %d times%s",
 			ErrUnavailable, listingsMax, enclose(ps.failures()))
 	}
-	for _, revision := range parseCursor(w.cursor) {
-		asOf.Revision += revision
-	}
+	asOf.Revision = revisionOf(w.cursor)
 	items := slices.SortedFunc(maps.Values(byKey), func(a, b Item) int { return cmp.Compare(a.Key, b.Key) })
 	for i := range items {
 		items[i].AsOf = asOf

@@ -124,7 +124,7 @@ func (c *Client) acquire(ctx context.Context, w wish, options LockOptions) (*Loc
 		c.warnOfConflict(ctx, w.key, grant.Conflict)
 	}
 	grant.options = w.options
-	c.limitHolds(options.MaxHold, nil, grant.Hold)
+	c.limitHolds(options.MaxHold, nil, grant)
 	return &Lock{grant, grant.place}, nil
 }
 
@@ -186,7 +186,7 @@ func (c *Client) CampaignWith(
 	if err != nil {
 		return nil, err
 	}
-	c.limitHolds(options.MaxHold, nil, grant.Hold)
+	c.limitHolds(options.MaxHold, nil, grant)
 	if err := c.handOver(ctx, options.FenceAt, grant); err != nil {
 		return nil, err
 	}

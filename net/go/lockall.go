@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"math"
 	"slices"
 	"time"
 )
@@ -43,7 +42,7 @@ type Locks struct {
 	// ByKey maps each key to its lock, which has the key's fence.
 	ByKey map[string]*Lock
 
-	holds  []*Hold
+	holds  []*Grant
 	grants []*Grant // What the caller holds, including these locks.
 	ctx    context.Context
 	end    context.CancelCauseFunc
@@ -176,7 +175,7 @@ func (ls *Locks) take(ctx context.Context, c *Client, set LockSet, keys []string
 }
 
 func (ls *Locks) add(lock *Lock) {
-	ls.ByKey[lock.Key], ls.holds = lock, append(ls.holds, lock.Hold)
+	ls.ByKey[lock.Key], ls.holds = lock, append(ls.holds, lock.Grant)
 	context.AfterFunc(lock.ctx, func() { ls.end(context.Cause(lock.ctx)) })
 }
 
@@ -199,7 +198,7 @@ func (ls *Locks) Err() error {
 
 // Remaining returns how long all locks stay valid without another renewal, or 0 if one of the locks has ended.
 func (ls *Locks) Remaining() time.Duration {
-	left := time.Duration(math.MaxInt64)
+	left := never
 	for _, h := range ls.holds {
 		left = min(left, h.Remaining())
 	}
@@ -225,7 +224,7 @@ func (ls *Locks) unlockWithin(ctx context.Context, limit time.Duration) error {
 }
 
 // releaseAll starts all releases before it awaits the first, so that they travel together.
-func releaseAll(ctx context.Context, limit time.Duration, holds []*Hold) (failure error) {
+func releaseAll(ctx context.Context, limit time.Duration, holds []*Grant) (failure error) {
 	for _, h := range holds {
 		h.leave()
 	}

@@ -34,7 +34,7 @@ func (l *maxHold) check() time.Duration {
 }
 
 // limitHolds gives holds up after longest, unless that is 0. It calls tell before it releases any of them.
-func (c *Client) limitHolds(longest time.Duration, tell context.CancelCauseFunc, holds ...*Hold) {
+func (c *Client) limitHolds(longest time.Duration, tell context.CancelCauseFunc, holds ...*Grant) {
 	if longest == 0 || len(holds) == 0 {
 		return
 	}

@@ -98,7 +98,7 @@ func (c *Client) once(ctx context.Context, job Job, work func(context.Context, *
 	if c.endWait(ctx, trace, grant, err); grant == nil {
 		return false, err
 	}
-	c.limitHolds(job.MaxHold, nil, grant.Hold)
+	c.limitHolds(job.MaxHold, nil, grant)
 
 	b, status := &block{hold: grant.Hold, isCallback: true, delaysSignal: true}, 1
 	defer func() {

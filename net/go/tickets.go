@@ -37,8 +37,9 @@ type claim struct {
 
 // record gives a claim its ticket. It is on record before it is sent, so a loss can overtake the grant.
 func (s *session) record(c *claim, ticket uint64, key string) {
-	c.ticket = ticket
-	c.init(&c.shared, s, key, c.giveBack)
+	c.ticket, c.levels = ticket, &c.shared
+	c.session, c.key, c.giveUp, c.first = s, key, c.giveBack, &c.Hold
+	c.ctx, c.end = context.WithCancelCause(s.ctx)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.claims[ticket] = c

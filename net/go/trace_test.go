@@ -42,7 +42,7 @@ func TestEveryLossEndsItsHoldOnce(t *testing.T) {
 	for _, lose := range []func(*mock, *Lock){
 		func(_ *mock, l *Lock) { l.session.lose(l.ticket) },
 		func(_ *mock, l *Lock) { l.session.end(errRestored) },
-		func(_ *mock, l *Lock) { l.session.client.limitHolds(1, nil, l.Hold) },
+		func(_ *mock, l *Lock) { l.session.client.limitHolds(1, nil, l.Grant) },
 		func(_ *mock, l *Lock) { _ = l.session.client.closeOnce(true) },
 		func(m *mock, l *Lock) {
 			m.will(releasePath, respond(200, `{"outcome":"forced"}`))

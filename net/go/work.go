@@ -37,12 +37,8 @@ func (c *Client) handOver(ctx context.Context, at FenceTarget, grants ...*Grant)
 		if hasSucceeded {
 			return
 		}
-		holds := make([]*Hold, len(grants))
-		for i, g := range grants {
-			holds[i] = g.Hold
-		}
 		// The resource can refuse a stale fence before the client knows of the loss. The release then shows the loss.
-		if ended := releaseAll(ctx, c.releaseTime, holds); errors.Is(ended, ErrLost) && ended != errStopped {
+		if ended := releaseAll(ctx, c.releaseTime, grants); errors.Is(ended, ErrLost) && ended != errStopped {
 			err = ended
 		}
 	}()

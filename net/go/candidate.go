@@ -23,8 +23,7 @@ type Candidate struct {
 	// while the election has no leader. OnLeader runs in a separate goroutine, one call at a time. A slow OnLeader
 	// skips to the newest leader.
 	OnLeader func(*Leader)
-	// MaxHold is the maximum duration of each leadership. After that time, the context of OnElected ends with
-	// [ErrLost], and the client then releases the key. Zero means no limit.
+	// MaxHold is the maximum duration of each leadership, as in [LockOptions.MaxHold].
 	MaxHold time.Duration
 	// FenceAt is the resource that checks the leader's fence, as in [LockOptions.FenceAt]. After a failed takeover, the
 	// candidate resigns. It campaigns again if [TakeoverError.MayRetry] is set.

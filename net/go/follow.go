@@ -36,10 +36,7 @@ func (c *Client) Follow(ctx context.Context, prefix string) iter.Seq2[map[string
 // Observe returns an iterator over the leaders of an election, without joining the election. The iterator yields the
 // current leader first, and yields again whenever the leader or the leader's value changes. It yields nil while the
 // election has no leader. A slow loop skips to the newest leader. Like a stale read, the result can lag behind the
-// cluster.
-//
-// Observe resumes automatically if the connection breaks. The iterator yields a final error when ctx ends, the client
-// is closed, or the underlying [Client.Watch] fails.
+// cluster. Observe resumes and ends as [Client.Follow] does.
 func (c *Client) Observe(ctx context.Context, key string) iter.Seq2[*Leader, error] {
 	return func(yield func(*Leader, error) bool) {
 		if key == "" {

@@ -24,28 +24,18 @@ func IfRevision(revision uint64) Guard { return Guard{revision: revision, isRevi
 func IfHeld(held Held) Guard { return Guard{held: held} }
 
 // Set stores value in a lasting (persistent) key if all guards are true, and returns the key's new revision. The value
-// can be at most 16 KiB.
-//
-// If a guard is false, nothing is changed and the error matches [ErrConflict] or [ErrLost]. If the error matches
-// [ErrUnknownOutcome], the write may have been applied. See [Client.Write].
+// can be at most 16 KiB. The errors are those of [Client.Write].
 func (c *Client) Set(ctx context.Context, key, value string, guards ...Guard) (uint64, error) {
 	return c.writeKey(ctx, key, Write{Set: map[string]string{key: value}}, guards)
 }
 
-// Set stores value in a lasting (persistent) key if this grant is still held and all guards are true, and returns the
-// key's new revision. The value can be at most 16 KiB. The key must be in the same shard as the grant's key.
-//
-// Nothing is changed if the grant has ended ([ErrLost]) or the revision does not match ([ErrConflict]). If the error
-// matches [ErrUnknownOutcome], the write may have been applied. See [Client.Write].
+// Set is [Client.Set] with the guard [IfHeld] for this grant. The key must be in the same shard as the grant's key.
 func (g *Grant) Set(ctx context.Context, key, value string, guards ...Guard) (uint64, error) {
 	return g.session.client.Set(ctx, key, value, append([]Guard{IfHeld(g)}, guards...)...)
 }
 
 // Delete removes a key if all guards are true, and returns the revision of the write. Deleting a key that does not
-// exist is not an error.
-//
-// If a guard is false, nothing is changed and the error matches [ErrConflict] or [ErrLost]. If the error matches
-// [ErrUnknownOutcome], the write may have been applied. See [Client.Write].
+// exist is not an error. The errors are those of [Client.Write].
 func (c *Client) Delete(ctx context.Context, key string, guards ...Guard) (uint64, error) {
 	return c.writeKey(ctx, key, Write{Delete: []string{key}}, guards)
 }

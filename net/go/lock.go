@@ -161,8 +161,7 @@ func (c *Client) TryCampaign(ctx context.Context, key, value string) (*Leadershi
 
 // CampaignOptions configures [Client.CampaignWith].
 type CampaignOptions struct {
-	// MaxHold is the maximum duration of the leadership. After that time, the leadership's context ends with [ErrLost],
-	// and the client then releases the key. Zero means no limit.
+	// MaxHold is the maximum duration of the leadership, as in [LockOptions.MaxHold].
 	MaxHold time.Duration
 	// Wait limits the wait for another leader, as [LockOptions.Wait] does. Zero means no limit.
 	Wait time.Duration
@@ -199,11 +198,7 @@ func (l *Leadership) Proclaim(ctx context.Context, value string) error {
 	return l.writeWhileValid(ctx, "/v1/elections/proclaim", &fields{Holds: l.ticket, value: valueOf(value)})
 }
 
-// Resign ends the leadership and its context, so that the next candidate can lead. Resign waits for the cluster's
-// confirmation as [Lock.Unlock] does.
-//
-// The error matches [ErrLost] if the leadership was lost before the resignation. It is safe to call Resign more than
-// once.
+// Resign ends the leadership and its context, so that the next candidate can lead. It works as [Lock.Unlock] does.
 func (l *Leadership) Resign(ctx context.Context) error {
 	return l.release(ctx)
 }

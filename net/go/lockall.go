@@ -206,8 +206,6 @@ func (ls *Locks) Remaining() time.Duration {
 }
 
 // Unlock ends the set's context, and unlocks all keys as [Lock.Unlock] does. It waits at most 10 s in total.
-//
-// The error matches [ErrLost] if a lock was lost before the release. It is safe to call Unlock more than once.
 func (ls *Locks) Unlock(ctx context.Context) error {
 	return ls.unlockWithin(ctx, ls.client.releaseTime)
 }

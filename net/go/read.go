@@ -98,7 +98,6 @@ type Transition struct {
 
 // A Description is the state of a lock, an election or a job, as returned by [Reader.Describe].
 type Description struct {
-	// AsOf identifies the state that was read.
 	AsOf
 	// Class is the kind of key, such as "fenced", "advisory" or "election". Class is empty if the cluster has no record
 	// of the key.
@@ -124,7 +123,6 @@ type Description struct {
 
 // A Leader describes the leader of an election.
 type Leader struct {
-	// AsOf identifies the state that was read.
 	AsOf
 	// SessionID identifies the leader's session.
 	SessionID string `json:"session_id"`
@@ -140,7 +138,6 @@ type Leader struct {
 
 // An Item is a lasting (persistent) or ephemeral key with its value.
 type Item struct {
-	// AsOf identifies the state that was read.
 	AsOf
 	// Key is the name of the key.
 	Key string `json:"key"`
@@ -162,7 +159,6 @@ type Item struct {
 
 // A Note is a value that the holder of a key has saved for later holders with [Grant.SetNote].
 type Note struct {
-	// AsOf identifies the state that was read.
 	AsOf
 	// Epoch is the epoch of the grant that wrote the note.
 	Epoch uint64 `json:"epoch,string"`
@@ -172,7 +168,6 @@ type Note struct {
 
 // A SlotRun describes the latest run of one of a job's slots.
 type SlotRun struct {
-	// AsOf identifies the state that was read.
 	AsOf
 	// Slot is the name of the slot.
 	Slot string `json:"slot"`

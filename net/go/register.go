@@ -223,11 +223,8 @@ func (r *Registration) Set(ctx context.Context, value string) error {
 	return update.err
 }
 
-// Delete ends the registration's context, removes the key, and waits for the cluster's confirmation as
-// [Lock.Unlock] does. A key that another instance has taken stays, and is not an error.
-//
-// The error matches [ErrLost] if the registration was lost before the removal. It is safe to call Delete more than
-// once.
+// Delete ends the registration's context, and removes the key. It waits and fails as [Lock.Unlock] does. A key that
+// another instance has taken stays, and is not an error.
 func (r *Registration) Delete(ctx context.Context) error {
 	if r.end(ErrReleased); r.Err() != ErrReleased {
 		return r.Err()

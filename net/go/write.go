@@ -56,11 +56,7 @@ func (c *Client) Write(ctx context.Context, w Write) (uint64, error) {
 	return c.write(ctx, w, nil)
 }
 
-// Write applies all changes in w atomically if this grant is still held and all guards are true. It returns the
-// revision of the write. All keys must be in the same shard as the grant's key.
-//
-// Nothing is changed if the grant has ended ([ErrLost]) or a revision does not match ([ErrConflict]). If the error
-// matches [ErrUnknownOutcome], the write may have been applied. See [Client.Write].
+// Write is [Client.Write] with this grant as a further guard. All keys must be in the same shard as the grant's key.
 func (g *Grant) Write(ctx context.Context, w Write) (uint64, error) {
 	return g.session.client.write(ctx, w, []Held{g})
 }

@@ -19,6 +19,7 @@ func TestNoCallReachesTheRealClusterWhileAFixtureRuns(t *testing.T) {
 		}
 	}()
 	t.Setenv("PALISADE_URL", production.URL)
+	ofFixture := lock(t, connect(t, Config{URL: fixture.URL}), "k")
 	unwanted := errors.New("the work has run")
 	for _, c := range []*Client{
 		early,
@@ -35,6 +36,8 @@ func TestNoCallReachesTheRealClusterWhileAFixtureRuns(t *testing.T) {
 			errorOf(c.Once(background, Job{Key: "k", Schedule: "@daily", Zone: "UTC"}, run)),
 			errorOf(c.Register(background, "k", "")),
 			errorOf(c.Set(background, "k", "")),
+			errorOf(c.Set(background, "k", "", IfHeld(Fence("k@1/1")))),
+			errorOf(c.Set(background, "k", "", IfHeld(ofFixture))),
 			errorOf(c.Get(background, "k")),
 			firstError(c.List(background, "k")),
 			firstError(c.Watch(background, Selector{})),
@@ -49,6 +52,8 @@ func TestNoCallReachesTheRealClusterWhileAFixtureRuns(t *testing.T) {
 		}
 	}
 	equal(t, len(production.got(openPath))+len(production.got(acquirePath)), 2)
+	production.will(writePath, respond(200, `{"revision":"1"}`))
+	check(t, errorOf(held.Set(background, "k", "v")))
 	check(t, errors.Join(held.SetNote(background, "n"), held.Unlock(background), entry.Set(background, "2")))
 
 	lock(t, connect(t, Config{URL: own.URL}), "k")

@@ -69,7 +69,7 @@ func (c *Client) write(ctx context.Context, w Write, held []Held) (revision uint
 	if err = cmp.Or(err, checkHeld(held)); err != nil {
 		return 0, err
 	}
-	if err := c.checkFixtures(); err != nil && len(held) == 0 {
+	if err := c.checkFixtures(); err != nil && !slices.ContainsFunc(held, c.isOwn) {
 		return 0, err
 	}
 	for key := range w.Ephemeral {
@@ -157,9 +157,14 @@ func (c *Client) explain(err error, held []Held) error {
 	fence, hold := held[failed.Guard].fence()
 	lost := fmt.Errorf("%w: the cluster rejected a write with the fence %s; "+
 		"hint: run `palisade history` with the key to see how the grant ended", ErrLost, unhinted(fence))
-	// The grant of another client may belong to another cluster.
-	if hold != nil && hold.session.client == c {
+	if c.isOwn(held[failed.Guard]) {
 		hold.lose(lost)
 	}
 	return lost
+}
+
+// isOwn is false for the grant of another client, which may belong to another cluster.
+func (c *Client) isOwn(held Held) bool {
+	_, hold := held.fence()
+	return hold != nil && hold.session.client == c
 }

@@ -19,7 +19,7 @@ type Claim struct {
 	IsJob, IsPool bool   // For [Client.Once], and for a lock with [LockOptions.Of].
 }
 
-// A Trace observes one wait, and the hold that follows a grant. The client calls each function at most once.
+// A Trace observes one wait, and the hold that follows a grant. Each function is optional, and is called at most once.
 type Trace struct {
 	// NeedsHolder makes even a short wait learn its holder, which costs that wait another request.
 	NeedsHolder bool
@@ -68,7 +68,10 @@ func (c *Client) endWait(ctx context.Context, t *trace, g *Grant, err error) {
 	if g != nil && met != nil && met.Epoch == g.Epoch {
 		met = nil // The first news for this caller in the local queue was its own grant.
 	}
-	if t.EndWait(ctx, g, met, err); g != nil {
+	if t.EndWait != nil {
+		t.EndWait(ctx, g, met, err)
+	}
+	if g != nil && t.EndHold != nil {
 		g.prepareWrites()
 		g.trace = t
 		// A release is reported by its caller, who learns whether the key was still held.

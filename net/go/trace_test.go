@@ -2,7 +2,9 @@ package palisade
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 )
@@ -29,6 +31,23 @@ func TestATracerThatPanicsBreaksNoLock(t *testing.T) {
 		})})
 		check(t, lock(t, client, "k").Unlock(background))
 		has(t, log.await("panicked"), bad)
+	}
+}
+
+func TestEachFunctionOfATraceIsOptional(t *testing.T) {
+	for step, omit := range map[string]func(*Trace){
+		"hold false": func(trace *Trace) { trace.EndWait = nil },
+		"wait":       func(trace *Trace) { trace.EndHold = nil },
+	} {
+		log, logger := newJournal()
+		var steps []string
+		trace := probe(func(step string) { steps = append(steps, step) })(background, Claim{})
+		omit(trace)
+		tracer := func(context.Context, Claim) *Trace { return trace }
+		client := connect(t, Config{URL: newMock(t).URL, Logger: logger, Tracer: tracer})
+		check(t, errors.Join(lock(t, client, "k").Unlock(background), client.Close()))
+		equal(t, strings.Join(steps, ", "), "start, "+step)
+		equal(t, len(log), 0)
 	}
 }
 

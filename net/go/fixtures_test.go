@@ -59,6 +59,9 @@ func TestNoCallReachesTheRealClusterWhileAFixtureRuns(t *testing.T) {
 	lock(t, connect(t, Config{URL: own.URL}), "k")
 	t.Setenv("PALISADE_URL", fixture.URL)
 	lock(t, connect(t, Config{}), "k")
+	defer func(urls string) { urlsAtStart = urls }(urlsAtStart)
+	urlsAtStart = production.URL
+	says(t, errorOf(connect(t, Config{URL: production.URL}).Get(background, "k")), "a test cluster is running")
 	t.Setenv("PALISADE_URL", "")
 	says(t, connect(t, Config{}).checkFixtures(), "a test cluster is running")
 

@@ -196,7 +196,7 @@ func TestOnlyAnAbsentKeyIsPutAgain(t *testing.T) {
 		m.will(watchPath, events(text), problem(403, "not_allowed", ""))
 		client := connect(t, Config{URL: m.URL, TTL: time.Hour})
 		entry := register(t, client, "k", "v")
-		<-m.got(watchPath)
+		has(t, <-m.got(watchPath), `"consistency":"linearizable"`)
 		until(func() bool { return len(client.watchers) == 0 && len(m.got(putPath)) > puts })
 		check(t, entry.Delete(background))
 		equal(t, len(m.got(putPath)), 1+puts)

@@ -85,6 +85,25 @@ func TestAShortTimeoutGetsPastForgottenConnections(t *testing.T) {
 	}
 }
 
+func TestAShortTimeoutLeavesAloneARequestThatTheProxyMayHold(t *testing.T) {
+	client, forget := behindFirewall(t)
+	forget()
+	held := newCall(request{path: waitPath, wait: time.Minute})
+	client.proxies.start(nil, held)
+	defer held.abandon(errSuperseded)
+	until(func() (isSent bool) {
+		client.proxies.reusers.Range(func(_, _ any) bool { isSent = true; return false })
+		return isSent
+	})
+	ctx, cancel := context.WithTimeout(background, 2900*time.Millisecond) // Before any usual retry.
+	defer cancel()
+	check(t, errorOf(client.TryLock(ctx, "k", fenced)))
+	f := held.flight.Load()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	equal(t, held.tour, nil)
+}
+
 func TestTheClientDoesNotUseTheDefaultTransport(t *testing.T) {
 	defer func(transport http.RoundTripper, client *http.Client) {
 		http.DefaultTransport, http.DefaultClient = transport, client

@@ -77,6 +77,27 @@ func TestEveryLossEndsItsHoldOnce(t *testing.T) {
 	}
 }
 
+func TestAJobWhoseResultFindsItLostEndsItsHoldAsLost(t *testing.T) {
+	m, steps := newMock(t), make(journal, 10)
+	m.will(finishPath, problem(409, "ticket_finished", `,"ticket":1,"outcome":"forced"`))
+	client := connect(t, Config{URL: m.URL, Tracer: probe(func(step string) { steps <- step })})
+	_, err := client.Once(background, Job{Key: "k", Slot: "v1"}, func(context.Context, *Run) error { return nil })
+	is(t, err, ErrLost)
+	equal(t, steps.await("hold"), "hold true")
+}
+
+func TestAWaitDoesNotMeetItsOwnGrant(t *testing.T) {
+	client := connect(t, Config{URL: newMock(t).URL})
+	held := lock(t, client, "k")
+	for epoch, isMet := range map[uint64]bool{held.Epoch: false, held.Epoch + 1: true} {
+		var met *Holder
+		wait := &trace{Trace: &Trace{EndWait: func(_ context.Context, _ *Grant, h *Holder, _ error) { met = h }}}
+		wait.meet(Holder{Epoch: epoch})
+		client.endWait(background, wait, held.Grant, nil)
+		equal(t, met != nil, isMet)
+	}
+}
+
 func TestATracerThatBlocksAtALossHoldsUpNoRenewal(t *testing.T) {
 	m, gate := newMock(t), make(chan struct{})
 	defer close(gate)

@@ -43,17 +43,12 @@ public interface PalisadeLock extends Lock {
 
     /**
      * Acquires the lock, which the registry releases this long after the grant unless it is unlocked or renewed first.
-     * A re-entry can extend that time, but never shortens it. Your own implementation of this interface must override
-     * this method to support a TTL.
+     * A re-entry can extend that time, but never shortens it.
      *
      * @throws IllegalArgumentException if the TTL is zero or negative
      */
-    default void lock(Duration ttl) {
-        lock();
-    }
+    void lock(Duration ttl);
 
     /** Waits as {@link #tryLock(long, TimeUnit)} does, for a lock with a {@linkplain #lock(Duration) TTL}. */
-    default boolean tryLock(Duration waitTime, Duration ttl) throws InterruptedException {
-        return tryLock(TimeUnit.NANOSECONDS.convert(waitTime), TimeUnit.NANOSECONDS);
-    }
+    boolean tryLock(Duration waitTime, Duration ttl) throws InterruptedException;
 }

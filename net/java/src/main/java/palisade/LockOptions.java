@@ -18,7 +18,7 @@ public final class LockOptions {
     final Function<String, String> resourceOf;
     final Settings settings;
 
-    static final class Settings {
+    static final class Settings implements Cloneable {
         boolean isShared;
         boolean isReentrant;
         boolean isConfined;
@@ -32,6 +32,14 @@ public final class LockOptions {
         FenceAt fenceAt = FenceAt.NOWHERE;
         /** Null unless an adapter has begun the wait. */
         Trace trace;
+
+        private Settings copy() {
+            try {
+                return (Settings) clone();
+            } catch (CloneNotSupportedException e) {
+                throw new AssertionError(e);
+            }
+        }
     }
 
     private LockOptions(Function<String, String> resourceOf, Settings settings) {
@@ -65,19 +73,7 @@ public final class LockOptions {
     }
 
     private LockOptions with(Consumer<Settings> change) {
-        var copy = new Settings();
-        copy.isShared = settings.isShared;
-        copy.isReentrant = settings.isReentrant;
-        copy.isConfined = settings.isConfined;
-        copy.hasCallback = settings.hasCallback;
-        copy.hasQuarantine = settings.hasQuarantine;
-        copy.poolSize = settings.poolSize;
-        copy.timeout = settings.timeout;
-        copy.maxHold = settings.maxHold;
-        copy.maxPlaces = settings.maxPlaces;
-        copy.stopTimeout = settings.stopTimeout;
-        copy.fenceAt = settings.fenceAt;
-        copy.trace = settings.trace;
+        var copy = settings.copy();
         change.accept(copy);
         if (copy.hasQuarantine && copy.maxHold != null) {
             throw new IllegalArgumentException(

@@ -25,12 +25,18 @@ final class Isolation {
 
     Isolation(String urls, boolean isExplicit, boolean hasEndpoints) {
         addresses = parse(urls);
-        isAmbient = !isExplicit || !hasFixtureStarted || !Collections.disjoint(addresses, ofEnvironment());
+        isAmbient = !isExplicit || !hasFixtureStarted || isInStaticInitializer()
+                || !Collections.disjoint(addresses, ofEnvironment());
         lacksUrl = urls.isEmpty() && hasEndpoints;
         // A test must be able to load a class that creates a client.
         if (lacksUrl && FIXTURES.isEmpty()) {
             throw new IllegalArgumentException(NO_URL);
         }
+    }
+
+    /** A class is initialized at its first use, so an application's static client may be created during a test. */
+    private static boolean isInStaticInitializer() {
+        return StackWalker.getInstance().walk(frames -> frames.anyMatch(at -> at.getMethodName().equals("<clinit>")));
     }
 
     private static Set<String> parse(String urls) {

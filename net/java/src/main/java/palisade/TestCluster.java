@@ -19,7 +19,8 @@ import java.util.concurrent.atomic.AtomicBoolean;
  * that is already running, call {@link #attach}.
  *
  * <p>While a fixture runs, a client that may lead to a real cluster throws {@link IllegalStateException} at each new
- * call. That is a client without a URL of its own, with that of {@code PALISADE_URL}, or from before the first fixture.
+ * call. That is a client without a URL of its own, with that of {@code PALISADE_URL}, from a static initializer,
+ * or from before the first fixture.
  */
 public final class TestCluster implements AutoCloseable {
     private static final int PATIENCE_SECONDS = 60;

@@ -17,7 +17,8 @@ public interface Work<G extends Grant, E extends Exception> {
     /**
      * Work with a result. If that is a {@link CompletionStage} or a {@link Future}, the work lasts until the future
      * completes, and fails if the future fails. A lazy result, such as a {@code Flow.Publisher} or a {@code Mono},
-     * fails the work with {@link IllegalArgumentException}. Any other result is ignored.
+     * fails the work with {@link IllegalArgumentException}. Any other result is ignored, so the work itself must wait
+     * for a thread or a process that it starts.
      *
      * <p>Java chooses this type for every lambda without braces, so write {@code run -> { method(); }} to call a method
      * that returns {@code void}.

@@ -84,6 +84,18 @@ final class FixtureTests {
         Suite.launch(EarlyClient.class);
     }
 
+    /** The JVM initializes this class at its first use, which is inside a test. */
+    private static final class Application {
+        static final Client CLIENT = Client.builder().url("127.0.0.1:1").build();
+    }
+
+    void aClientOfAStaticInitializerIsRefusedHoweverLateItsClassLoads() throws Exception {
+        var cluster = attached();
+        try (cluster; var client = Application.CLIENT) {
+            has(fails(IllegalStateException.class, () -> client.set(key, "v")), "a TestCluster is running");
+        }
+    }
+
     void aClientOfTheRealClusterStartsNoCallWhileAFixtureRuns() throws Exception {
         Suite.need("PALISADE_BIN");
         try (var used = Suite.client()) {

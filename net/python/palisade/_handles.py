@@ -6,7 +6,7 @@ import enum
 import threading
 import time
 import weakref
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _slots
@@ -14,8 +14,7 @@ from ._answers import PUT
 from ._callers import Block, Caller
 from ._claim import Claim
 from ._claims import Claims
-from ._core import Core, PerProcess
-from ._credentials import Path
+from ._core import Core
 from ._errors import Closed, Error, GivenUp, NotRecorded, Unavailable, quoted
 from ._fence_at import FenceAt, fence_at_of
 from ._fence_at.target import Target
@@ -28,7 +27,7 @@ from ._proxies import Terms
 from ._records import Fence, Json, ResourceConflict, checked_key, conflict_of, run_of, value_field, value_of
 from ._registration import Registered
 from ._runtime import INFO, WARNING, log
-from ._settings import Settings, seconds
+from ._settings import seconds
 from ._telemetry import begin_trace
 
 if TYPE_CHECKING:
@@ -52,61 +51,6 @@ def _checked_max_hold(max_hold: float) -> float:
     if not seconds("max_hold", max_hold):
         raise ValueError("max_hold must be greater than 0; hint: omit it for no limit")
     return max_hold
-
-
-def checked_quarantine(quarantine: bool, max_hold: float | None) -> bool:
-    if quarantine and max_hold is not None:
-        raise ValueError("quarantine cannot be combined with max_hold, which would free the key while the work runs")
-    return quarantine
-
-
-class BaseClient:
-    def __init__(
-        self,
-        url: str | Iterable[str] | None = None,
-        *,
-        ttl: float = 30.0,
-        owner: str | None = None,
-        tied: bool = False,
-        token: str | None = None,
-        token_file: Path | None = None,
-        authorities: Path | None = None,
-        patience: float = 10.0,
-        cluster_id: str | None = None,
-        close_grace: float = 5.0,
-    ) -> None:
-        """Creates a client and validates the settings. The client connects on first use.
-
-        Args:
-            url: The URL of a proxy, or several URLs as a list or separated by commas. Defaults to `PALISADE_URL`, or
-                else to the addresses of `palisade dev`.
-            ttl: How long the client's locks stay held after its last renewal, from 0.5 to 3,600 seconds.
-                The cluster refuses a TTL above its limit `ttl-max`, which is 5 minutes by default.
-            owner: The name that other clients see for this client. Defaults to `HOST:PID`.
-            tied: Free the locks immediately if this process dies. This needs a `unix:` URL.
-            token: A bearer token for authentication. Cannot be combined with `token_file`.
-            token_file: A file that contains the token, and is read again when it changes. Defaults to
-                `PALISADE_TOKEN_FILE`. Without any token or file, the client uses `PALISADE_TOKEN`.
-            authorities: A CA file in PEM format for `https:` URLs, which is read again when it changes. Defaults to
-                `PALISADE_AUTHORITIES`, or else to the system's CAs.
-            patience: How many seconds a read, a write or the client's first call retries when the cluster does not
-                respond. The call then raises `Unavailable`.
-            cluster_id: Use only the cluster with this ID. Defaults to `PALISADE_CLUSTER_ID`, or else to the first
-                cluster that responds.
-            close_grace: How many seconds a close lets open locks and jobs finish before it tells them to stop.
-
-        Raises:
-            ValueError: A setting is invalid, or the token would be sent unencrypted to another host.
-        """
-        settings = Settings(url, ttl, owner, tied, token, token_file, authorities, patience, cluster_id, close_grace)
-        self._core = PerProcess(lambda: settings)
-
-    def holds(self, key: str) -> bool:
-        """Returns whether this thread or task holds the lock, leadership or job `key` through this client.
-
-        This method does not send a request.
-        """
-        return self._core().holds(checked_key(key))
 
 
 class Handle:

@@ -34,12 +34,12 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, NoReturn, TypeVar, cast
 
 from . import _reads
 from . import sql as sql
-from ._answers import ACQUIRE, CAMPAIGN, ONCE, PUT
+from ._answers import ONCE, PUT
 from ._asyncio import ASYNCIO, call_from_anywhere
 from ._callers import Block, exit_of_block, is_on_loop
 from ._candidate import Candidate, OnLeader
 from ._claim import Claim
-from ._claims import fields_of_all
+from ._client import BaseClient
 from ._core import DEFAULT
 from ._errors import Busy as Busy
 from ._errors import Closed as Closed
@@ -57,7 +57,6 @@ from ._errors import quoted
 from ._functions import JobFunction, awaited, call_back, check_function
 from ._guard import Guard
 from ._handles import (
-    BaseClient,
     BaseJob,
     BaseLock,
     BaseLocks,
@@ -66,7 +65,6 @@ from ._handles import (
     Default,
     Granted,
     Handle,
-    checked_quarantine,
     checked_timeout,
     guard_of,
 )
@@ -84,7 +82,7 @@ from ._records import Note as Note
 from ._records import ResourceConflict as ResourceConflict
 from ._records import RunRecord as RunRecord
 from ._records import Transition as Transition
-from ._records import Value, lock_fields, value_field
+from ._records import Value, value_field
 from ._records import Waiter as Waiter
 from ._runtime import ERROR, log
 from ._sync import configure as configure
@@ -471,7 +469,7 @@ class Watch(Generic[T]):
         await self.aclose()
 
 
-class Client(BaseClient):
+class Client(BaseClient[Lock, Locks, Election, Job, Run]):
     """An asyncio client for one cluster. Any number of tasks and event loops can share one client.
 
     `on_lost` callbacks run on the event loop, and can be async. An `async with` block closes the client at the end. Any
@@ -479,67 +477,7 @@ class Client(BaseClient):
     """
 
     _io = ASYNCIO
-
-    def lock(
-        self,
-        key: str,
-        *,
-        resource: str | None = None,
-        advisory: bool = False,
-        shared: bool = False,
-        of: int | None = None,
-        timeout: float | None = None,
-        on_lost: Callable[[Lock], object] | None = None,
-        max_hold: float | None = None,
-        reentrant: bool = False,
-        quarantine: bool = False,
-        fence_at: object = None,
-    ) -> Lock:
-        """Creates a lock without acquiring it. Use `async with` or `Lock.acquire` to wait in the lock's queue.
-
-        The cluster serves the queue in order. You must give either `resource` or `advisory=True`.
-
-        Args:
-            key: The name of the lock.
-            resource: The name of what the lock protects. The resource should check `lock.fence` on every write.
-            advisory: Declare that no resource checks the fence.
-            shared: Allow other shared holders at the same time.
-            of: Treat `key` as a pool with this many places, and take any free place. See `Lock.place`.
-            timeout: How many seconds `async with` waits before it raises `Busy`. `None` waits indefinitely.
-            on_lost: Called with the grant's handle, on the event loop, if the lock is lost.
-            max_hold: Treat the lock as lost this many seconds after the grant, and then release the key.
-            reentrant: Reuse the grant if this task already holds the key, instead of raising `RuntimeError`. The key is
-                released when the last hold ends. In a pool, the call gets the same place again.
-            quarantine: If the session expires or the process ends without a release, keep the key locked until an
-                operator frees it. A block that the library cancels does not release the key either. Cannot be combined
-                with `max_hold`.
-            fence_at: The resource that checks the fence, as in `palisade.lock`. Async functions and the async objects
-                of SQLAlchemy and psycopg work too. A function that is not async runs on another thread.
-        """
-        fields = lock_fields(resource, advisory, shared, of, checked_quarantine(quarantine, max_hold))
-        return Lock(self._core, self._io, ACQUIRE, key, fields, timeout, on_lost, max_hold, reentrant, fence_at)
-
-    def lock_all(
-        self,
-        keys: Mapping[str, str] | Iterable[str],
-        *,
-        advisory: bool = False,
-        shared: bool = False,
-        timeout: float | None = None,
-        on_lost: Callable[[Locks], object] | None = None,
-        max_hold: float | None = None,
-        reentrant: bool = False,
-        quarantine: bool = False,
-        fence_at: object = None,
-    ) -> Locks:
-        """Creates a group of up to 64 locks, which `async with` or `Locks.acquire` takes all or none.
-
-        Every client takes the keys in the same order, so two such calls cannot deadlock. `keys` is a dict that maps
-        each key to its own resource, or a list of keys with `advisory=True`. `timeout` covers all keys together, and
-        `max_hold` starts when all keys are held. See `palisade.lock` for the other arguments.
-        """
-        name, fields = fields_of_all(keys, advisory, shared, checked_quarantine(quarantine, max_hold))
-        return Locks(self._core, self._io, ACQUIRE, name, fields, timeout, on_lost, max_hold, reentrant, fence_at)
+    _lock_type, _locks_type, _election_type, _job_type = Lock, Locks, Election, Job
 
     @overload
     def locked(
@@ -559,23 +497,6 @@ class Client(BaseClient):
         `key` and `resource` are computed from the call's arguments. See `palisade.locked` for details.
         """
         return Locked(self.lock, key, resource, skip_if_busy, options)
-
-    def elect(
-        self,
-        key: str,
-        value: str | bytes = "",
-        *,
-        timeout: float | None = None,
-        on_lost: Callable[[Election], object] | None = None,
-        max_hold: float | None = None,
-        fence_at: object = None,
-    ) -> Election:
-        """Creates a candidacy for one term of leadership. `async with` waits until this client leads.
-
-        Other clients read `value` with `Client.leader`. See `palisade.lock` for the other arguments.
-        """
-        fields = value_field(value)
-        return Election(self._core, self._io, CAMPAIGN, key, fields, timeout, on_lost, max_hold, fence_at=fence_at)
 
     async def lead(
         self,
@@ -673,39 +594,6 @@ class Client(BaseClient):
         registration._is_bare = True
         _in_background(registration._start_if_bare())
         return registration
-
-    def once(
-        self,
-        key: Name,
-        *,
-        slot: str | Callable[[], str] | None = None,
-        schedule: str | None = None,
-        zone: str | None = None,
-        tries: int = 2,
-        retry_after: float = 0.0,
-        timeout: float | None = 3600.0,
-        on_lost: Callable[[Run], object] | None = None,
-        max_hold: float | None = None,
-        fence_at: object = None,
-    ) -> Job:
-        """Creates a job that succeeds once for each slot. Use the job as a decorator, or call `Job.run`.
-
-        Args:
-            key: The name of the job, with the function's arguments filled in. See `palisade.once` for details.
-            slot: `"day"`, `"hour"` or `"week"` in local time, a fixed name, or a callable that returns a name.
-            schedule: A cron expression, instead of `slot`. The slot is the scheduled time that has last passed.
-            zone: The time zone of `schedule`, such as `"Europe/Berlin"`. Required with `schedule`.
-            tries: How many attempts the slot gets across all hosts. After that, calls raise `GivenUp`.
-            retry_after: The minimum number of seconds between the end of one attempt and the start of the next.
-            timeout: How many seconds to wait while the job is running elsewhere, or the cluster is unavailable. The
-                call then raises `Busy` or `Unavailable`. The wait for the cluster also ends when the next slot is due.
-            on_lost: Called with the run, on the event loop, if the run's lock is lost.
-            max_hold: Treat a run as lost after this many seconds. The run uses an attempt, and is never a success.
-            fence_at: The resource that checks the run's fence, as for a lock. A failed takeover uses no attempt.
-        """
-        return Job(
-            self._core, self._io, key, slot, schedule, zone, tries, retry_after, timeout, on_lost, max_hold, fence_at
-        )
 
     def follow(self, prefix: str) -> Watch[dict[str, str]]:
         """Returns an iterator that yields a dict of the keys under `prefix`, first now and then after each change.

@@ -24,10 +24,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from . import _fixtures
 from ._answers import FORCE_RELEASE, Request
 from ._bells import poll
+from ._client import BaseClient
 from ._core import DEFAULT, Core, PerProcess
 from ._errors import Error, Refused, quoted, unhinted
 from ._exit import Exit
-from ._handles import BaseClient
 from ._io import BLOCKING, now, run
 from ._proxies import Race
 from ._settings import Settings, endpoints_of_variable
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Cluster"]
 
-C = TypeVar("C", bound=BaseClient)
+C = TypeVar("C", bound=BaseClient[Any, Any, Any, Any, Any])
 
 # Far longer than a start or a stop takes.
 _PATIENCE = 60.0

@@ -26,6 +26,7 @@ Related modules:
 from typing import TYPE_CHECKING
 
 from . import sql
+from ._core import DEFAULT as _DEFAULT
 from ._errors import (
     Busy,
     Closed,
@@ -69,7 +70,6 @@ from ._sync import (
     configure,
     current_lock,
 )
-from ._sync import DefaultClient as _DefaultClient
 from .sql import fenced
 
 __version__ = "0.2.0"
@@ -85,7 +85,7 @@ __all__ = [
     "read_note", "register", "runs", "share", "sql", "update", "watch", "write",
 ]  # fmt: skip
 
-_default = _DefaultClient()
+_default = Client._of(_DEFAULT)
 lock = _default.lock
 lock_all = _default.lock_all
 locked = _default.locked

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Generic, TypeVar
+from typing import TYPE_CHECKING, Generic, TypeVar
 
 from ._answers import ACQUIRE, CAMPAIGN
 from ._claims import fields_of_all
@@ -14,6 +14,9 @@ from ._io import Io
 from ._locked import Name
 from ._records import checked_key, lock_fields, value_field
 from ._settings import Settings
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
 
 # Each stands for the class of that name in `palisade` or in `palisade.aio`. The API reference shows these names.
 Lock = TypeVar("Lock", bound=BaseLock)
@@ -75,6 +78,13 @@ class BaseClient(Generic[Lock, Locks, Election, Job, Run]):
         """
         settings = Settings(url, ttl, owner, tied, token, token_file, authorities, patience, cluster_id, close_grace)
         self._core = PerProcess(lambda: settings)
+
+    @classmethod
+    def _of(cls, core: PerProcess) -> Self:
+        """Reads no environment, which the default client must not do at import, and a fixture's client never does."""
+        client = object.__new__(cls)
+        client._core = core
+        return client
 
     def holds(self, key: str) -> bool:
         """Returns whether this thread or task holds the lock, leadership or job `key` through this client.

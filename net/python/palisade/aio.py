@@ -715,14 +715,7 @@ class Client(BaseClient[Lock, Locks, Election, Job, Run]):
         await self.aclose()
 
 
-class _DefaultClient(Client):
-    """Shares its session with the functions of `palisade`."""
-
-    def __init__(self) -> None:
-        self._core = DEFAULT
-
-
-_default = _DefaultClient()
+_default = Client._of(DEFAULT)
 lock = _default.lock
 lock_all = _default.lock_all
 locked = _default.locked

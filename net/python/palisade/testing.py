@@ -19,12 +19,11 @@ import subprocess
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from . import _fixtures
 from ._answers import FORCE_RELEASE, Request
 from ._bells import poll
-from ._client import BaseClient
 from ._core import DEFAULT, Core, PerProcess
 from ._errors import Error, Refused, quoted, unhinted
 from ._exit import Exit
@@ -39,8 +38,6 @@ if TYPE_CHECKING:
     from . import aio
 
 __all__ = ["Cluster"]
-
-C = TypeVar("C", bound=BaseClient[Any, Any, Any, Any, Any])
 
 # Far longer than a start or a stop takes.
 _PATIENCE = 60.0
@@ -199,7 +196,7 @@ class Cluster:
 
         The client ignores the environment variables. `stop` closes the client.
         """
-        return self._client(Client, options)
+        return Client._of(self._new_core(options))
 
     def aio_client(self, **options: Any) -> aio.Client:
         """Returns a new asyncio client for this cluster. `options` are passed to `palisade.aio.Client`.
@@ -208,13 +205,12 @@ class Cluster:
         """
         from . import aio
 
-        return self._client(aio.Client, options)
+        return aio.Client._of(self._new_core(options))
 
-    def _client(self, kind: type[C], options: dict[str, Any]) -> C:
-        settings, client = self._settings(**options), object.__new__(kind)
-        client._core = PerProcess(lambda: settings)
-        self._clients.add(client._core)
-        return client
+    def _new_core(self, options: dict[str, Any]) -> PerProcess:
+        settings = self._settings(**options)
+        self._clients.add(core := PerProcess(lambda: settings))
+        return core
 
     @contextmanager
     def as_default(self) -> Iterator[None]:

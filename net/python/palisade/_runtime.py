@@ -156,17 +156,7 @@ def raise_if_foreign(error: BaseException) -> None:
     while last and last.tb_next:
         last = last.tb_next
     module = last.tb_frame.f_globals.get("__name__", "").partition(".")[0] if last else __package__
-    if module not in (
-        __package__,
-        "gevent",
-        "eventlet",
-        "json",
-        "ssl",
-        "threading",
-        "encodings",
-        "email",
-        "opentelemetry",
-    ):
+    if module not in (__package__, "gevent", "eventlet", "json", "ssl", "threading", "encodings", "opentelemetry"):
         raise error
 
 

@@ -41,6 +41,7 @@ __all__ = ["Cluster"]
 
 # Far longer than a start or a stop takes.
 _PATIENCE = 60.0
+_WHICH_PROGRAM = "hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path"
 _CREDENTIALS = ("PALISADE_TOKEN", "PALISADE_TOKEN_FILE", "PALISADE_AUTHORITIES", "PALISADE_CLUSTER_ID")
 
 
@@ -81,9 +82,7 @@ class Cluster:
         """
         name = os.environ.get("PALISADE_BIN") or "palisade"
         if (program := shutil.which(name)) is None:
-            raise Error(
-                f"cannot find {quoted(name)}; hint: put a current `palisade` in PATH, or set PALISADE_BIN to its path"
-            )
+            raise Error(f"cannot find {quoted(name)}; {_WHICH_PROGRAM}")
         self._clients: set[PerProcess] = set()
         environment = {variable: value for variable, value in os.environ.items() if not _is_setting(variable)}
         with tempfile.TemporaryFile() as errors:
@@ -104,10 +103,8 @@ class Cluster:
                 self.stop()
                 errors.seek(0)
                 said = errors.read().decode(errors="replace").strip() or "no message"
-                advice = "put a current `palisade` in PATH, or set PALISADE_BIN to its path"
-                raise Error(
-                    f"`{unhinted(program)} dev --temporary` did not start a cluster ({said}); hint: {advice}"
-                ) from None
+                problem = f"`{unhinted(program)} dev --temporary` did not start a cluster ({said})"
+                raise Error(f"{problem}; {_WHICH_PROGRAM}") from None
             except BaseException:
                 self.stop()
                 raise
@@ -149,8 +146,7 @@ class Cluster:
             os.write(self._process.stdin.fileno(), f"{order}\n".encode())
         line = f'{{"state":"{state}"}}\n'.encode()
         if line not in self._read_until(line):
-            advice = "put a current `palisade` in PATH, or set PALISADE_BIN to its path"
-            raise Error(f"`palisade dev --temporary` did not {order} the cluster; hint: {advice}")
+            raise Error(f"`palisade dev --temporary` did not {order} the cluster; {_WHICH_PROGRAM}")
 
     def revoke(self, key: str) -> None:
         """Takes a lock, a leadership, a job's run or the places of a pool away from all present holders.

@@ -11,12 +11,7 @@ if TYPE_CHECKING:
 Json = dict[str, Any]
 Value = Union[str, bytes]
 Consistency = Literal["linearizable", "lease", "stale"]
-"""How recent the result of a read must be.
-
-- `"linearizable"`: The read reflects every change that was acknowledged before the read began. This is the default.
-- `"lease"`: The read is linearizable if the nodes' clocks can be trusted. The nodes need the setting `lease_reads`.
-- `"stale"`: The result can be out of date, but the read works without a leader.
-"""
+"""How recent the result of a read must be. `palisade.Client` explains the values."""
 
 
 class Fence(str):

@@ -166,9 +166,7 @@ class _Held(_Handle):
     ) -> Self | Literal[False]:
         """Waits for the key, and returns a handle for this grant. Returns `False` if the key stays busy.
 
-        The handle is truthy. Release it with `release`, or use it in `async with`. `timeout` is in seconds, and
-        defaults to this object's timeout. With `blocking=False`, the call does not wait and cannot have a timeout.
-        With `raise_if_busy`, the call raises `Busy`, which names the holder, instead of returning `False`.
+        See `palisade.Lock.acquire` for the arguments. Release the handle with `release`, or use it in `async with`.
         Outside an `async with` block, a loss does not cancel your task, so check `lost`.
         """
         wait, claim = self._wait_of(blocking, timeout), self._new_claim(is_block=False)
@@ -317,11 +315,7 @@ class Election(_Held, _Noting):
 
 
 class Registration(_Held, BaseRegistration):
-    """An ephemeral key, created by `Client.register`. If the key disappears, the client puts it again.
-
-    A registration is lost only if its session is evicted or reported dead, a permission is refused, or the client
-    closes. Until then, `valid` is true and `remaining` is the TTL, even while the key is missing.
-    """
+    """An ephemeral key, created by `Client.register`. It works like `palisade.Registration`, and can be awaited."""
 
     # Whether nobody has awaited or entered it yet, and the task that is registering it for that reason.
     _is_bare = False
@@ -364,10 +358,7 @@ class Registration(_Held, BaseRegistration):
         await super().release()
 
     async def update(self, value: str | bytes) -> None:
-        """Replaces the key's value. Raises `LockLost` if the registration is lost or released.
-
-        In an outage, or while another instance has the key, the call fails, but the client puts the value later.
-        """
+        """Replaces the key's value. See `palisade.Registration.update` for the errors."""
         await (self if self._is_bare else self._join_start())
         await self._set(PUT, value)
 
@@ -379,9 +370,7 @@ class Run(_Handle, _Noting, BaseRun):
 class Job(BaseJob):
     """A job that succeeds once for each slot across all hosts, created by `Client.once`.
 
-    Use the job as a decorator, or call `run`. The async function receives a `Run` as its first argument (after `self`
-    in a method). A decorated function returns its result, or `None` if the slot is already done. An exception from the
-    function counts as a failed attempt, and propagates. A call can also raise `Busy`, `GivenUp` or `NotRecorded`.
+    It works like `palisade.Job`, with an async function.
 
     From Python 3.11, a function that returns after its task was cancelled counts as raising `CancelledError`.
     """
@@ -596,18 +585,11 @@ class Client(BaseClient[Lock, Locks, Election, Job, Run]):
         return registration
 
     def follow(self, prefix: str) -> Watch[dict[str, str]]:
-        """Returns an iterator that yields a dict of the keys under `prefix`, first now and then after each change.
-
-        The dict maps both lasting and ephemeral keys to their values. A slow reader gets only the newest dict.
-        """
+        """Returns an iterator that yields a dict of the keys under `prefix`. See `palisade.follow` for details."""
         return Watch(Members(self._core, prefix), self._io)
 
     def watch(self, key: str | None = None, *, prefix: str | None = None, cursor: str | None = None) -> Watch[Event]:
-        """Returns an iterator of events for the locks, keys and notes that match `key` or `prefix`.
-
-        Give either `key` or `prefix`, where `""` matches everything. The watch reports the current state, and then each
-        change. To resume an earlier watch instead, pass the `cursor` of the last event that you handled.
-        """
+        """Returns an iterator of events for what matches `key` or `prefix`. See `palisade.watch` for the arguments."""
         return Watch(Stream(self._core, key, prefix, cursor), self._io)
 
     async def write(
@@ -621,15 +603,7 @@ class Client(BaseClient[Lock, Locks, Election, Job, Run]):
     ) -> int:
         """Changes up to 8 keys in one shard atomically, and returns their new revision.
 
-        If the error is `in_doubt` or the call is cancelled, the write may have been applied. A write can have at
-        most 8 guards: each entry of `if_revision` is a guard, and so is `if_held`.
-
-        Args:
-            set: Lasting (persistent) keys and their new values. A value can be at most 16 KiB.
-            delete: Keys to delete. A missing key is not an error.
-            ephemeral: Ephemeral keys and their new values. These keys are deleted when this client's session ends.
-            if_revision: Raise `Conflict` unless each key has this `Item.modified`. 0 means that the key is absent.
-            if_held: Raise `LockLost` unless this lock, leadership or run is still held. Any client's fence works too.
+        If the call is cancelled, the write may have been applied. See `palisade.write` for the arguments and errors.
         """
         return await Write(set, delete, ephemeral, if_revision, guard_of(if_held)).send(self._core(), self._io)
 
@@ -701,11 +675,7 @@ class Client(BaseClient[Lock, Locks, Election, Job, Run]):
         return await _reads.runs(self._core(), self._io, key, consistency)
 
     async def aclose(self) -> None:
-        """Gives open locks and jobs `close_grace` seconds to finish, tells all work to stop, and ends the sessions.
-
-        Release your locks first. A block that ends after the signal fails. If any block is still open 5 s after the
-        grace, the client stops renewing and releases nothing. The call does not wait for this task's own blocks.
-        """
+        """Closes the client as `palisade.Client.close` does. The call does not wait for this task's own blocks."""
         await self._core().close(self._io)
 
     async def __aenter__(self) -> Self:

@@ -179,22 +179,9 @@ def first_time(cursor: Any, fence: str, resource: str, operation: str) -> bool:
 async def fenced_async(connection: Any, fence: str, *, concurrent: bool = False) -> AsyncIterator[Any]:
     """Runs an `async with` block in a PostgreSQL transaction that first checks the fence.
 
-    The block receives a cursor, or SQLAlchemy's session or connection. The transaction commits at the end of the block,
-    and rolls back if the block raises an exception. The holder must have taken over, as `fence_at` does.
-
-    With psycopg, the blocks of one key take turns, except for those that one task nests. With SQLAlchemy, one holder's
-    blocks always overlap, so use `SELECT ... FOR UPDATE` to read what you will change.
-
-    Args:
-        connection: A psycopg 3 `AsyncConnection`, or an `AsyncSession` or `AsyncConnection` of SQLAlchemy.
-        fence: The fencing token, such as `lock.fence`.
-        concurrent: Lets a psycopg block overlap the holder's other blocks. Without this option, a block that waits for
-            the block of another thread or task hangs.
-
-    Raises:
-        Superseded: A newer holder has taken over. The block does not run.
-        RuntimeError: The connection already has an open transaction.
-        Error: A statement failed and the block caught the exception, so nothing was committed.
+    `connection` is a psycopg 3 `AsyncConnection`, or an `AsyncSession` or `AsyncConnection` of SQLAlchemy. With
+    psycopg, the blocks of one key take turns, except for those that one task nests. See `palisade.sql.fenced` for what
+    the block receives, the other arguments and the errors.
     """
     shown = Fence(fence)
     if hasattr(connection, "run_sync"):

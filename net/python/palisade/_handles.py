@@ -53,6 +53,17 @@ def _checked_max_hold(max_hold: float) -> float:
     return max_hold
 
 
+class BaseLost:
+    def __init__(self, claim: Claim) -> None:
+        self._claim = claim
+
+    def is_set(self) -> bool:
+        """Returns whether the key is lost. Each call checks the clock, so a paused process notices the loss."""
+        return self._claim.must_stop
+
+    __bool__ = is_set
+
+
 class Handle:
     """Takes grants. Each `with` and each acquire returns a copy of it that stands for that one grant."""
 

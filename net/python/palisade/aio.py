@@ -60,6 +60,7 @@ from ._handles import (
     BaseJob,
     BaseLock,
     BaseLocks,
+    BaseLost,
     BaseRegistration,
     BaseRun,
     Default,
@@ -68,7 +69,6 @@ from ._handles import (
     checked_timeout,
     guard_of,
 )
-from ._io import Io
 from ._locked import Arguments, BaseLocked, Current, Name
 from ._member import Member, Seat
 from ._records import Consistency as Consistency
@@ -125,32 +125,22 @@ def _in_background(work: Awaitable[object]) -> asyncio.Future[object]:
     return task
 
 
-class Lost:
+class Lost(BaseLost):
     """A flag that is set when a key is lost, with the read methods of `asyncio.Event`. A release does not set it.
 
     The signal of a close sets the flag too. The work can then still write, but its block ends with `LockLost`.
     """
 
-    def __init__(self, claim: Claim, io: Io) -> None:
-        self._claim = claim
-        self._io = io
-
-    def is_set(self) -> bool:
-        """Returns whether the key is lost. Each call checks the clock, so a paused process notices the loss."""
-        return self._claim.must_stop
-
-    __bool__ = is_set
-
     async def wait(self, timeout: float | None = None) -> bool:
         """Waits until the key is lost, and returns `True`. Returns `False` if `timeout` seconds pass first."""
-        return await self._claim.until_lost(self._io, timeout)
+        return await self._claim.until_lost(ASYNCIO, timeout)
 
 
 class _Handle(Handle):
     @property
     def lost(self) -> Lost:
         """A flag that is set when the key is lost. Check `lost.is_set()`, or await `lost.wait()`."""
-        return Lost(self._claim(must_be_sure=False), self._io)
+        return Lost(self._claim(must_be_sure=False))
 
     def _notifier(self, claim: Claim, on_lost: Callable[[Any], object]) -> Callable[[], object]:
         def call() -> None:
@@ -435,15 +425,14 @@ class Watch(Generic[T]):
     The iteration ends when the watch or its client is closed. An `async with` block closes the watch at the end.
     """
 
-    def __init__(self, source: Source[T], io: Io) -> None:
+    def __init__(self, source: Source[T]) -> None:
         self._source = source
-        self._io = io
 
     def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> T:
-        if (item := await self._source.next(self._io)) is None and self._source.is_closed:
+        if (item := await self._source.next(ASYNCIO)) is None and self._source.is_closed:
             raise StopAsyncIteration
         return cast(T, item)
 
@@ -562,7 +551,7 @@ class Client(BaseClient[Lock, Locks, Election, Job, Run]):
 
     def observe(self, key: str) -> Watch[Leader | None]:
         """Returns an iterator that yields an election's current leader (or `None`), and the newest after a change."""
-        return Watch(Leaders(self._core, key), self._io)
+        return Watch(Leaders(self._core, key))
 
     def register(
         self,
@@ -586,11 +575,11 @@ class Client(BaseClient[Lock, Locks, Election, Job, Run]):
 
     def follow(self, prefix: str) -> Watch[dict[str, str]]:
         """Returns an iterator that yields a dict of the keys under `prefix`. See `palisade.follow` for details."""
-        return Watch(Members(self._core, prefix), self._io)
+        return Watch(Members(self._core, prefix))
 
     def watch(self, key: str | None = None, *, prefix: str | None = None, cursor: str | None = None) -> Watch[Event]:
         """Returns an iterator of events for what matches `key` or `prefix`. See `palisade.watch` for the arguments."""
-        return Watch(Stream(self._core, key, prefix, cursor), self._io)
+        return Watch(Stream(self._core, key, prefix, cursor))
 
     async def write(
         self,

@@ -8,6 +8,8 @@ import (
 
 func TestNoCallReachesTheRealClusterWhileAFixtureRuns(t *testing.T) {
 	production, fixture, own := newMock(t), newMock(t), newMock(t)
+	written := respond(200, `{"revision":"1"}`)
+	production.will(writePath, written, written, written)
 	clear(fixturesAt)
 	early := connect(t, Config{URL: production.URL})
 	held, entry := lock(t, early, "held"), register(t, early, "entry", "1")
@@ -52,7 +54,6 @@ func TestNoCallReachesTheRealClusterWhileAFixtureRuns(t *testing.T) {
 		}
 	}
 	equal(t, len(production.got(openPath))+len(production.got(acquirePath)), 2)
-	production.will(writePath, respond(200, `{"revision":"1"}`))
 	check(t, errorOf(held.Set(background, "k", "v")))
 	check(t, errors.Join(held.SetNote(background, "n"), held.Unlock(background), entry.Set(background, "2")))
 

@@ -18,7 +18,8 @@ class Examples(WithCluster, unittest.TestCase):
         return self.start(EXAMPLES / name, *arguments)
 
     def test_locks(self):
-        self.assertRegex(self.output(self.example("fenced_lock.py")), r"^write with fence report@\d+/\d+\n$")
+        for name in ("fenced_lock.py", "async_lock.py"):
+            self.assertRegex(self.output(self.example(name)), r"^write with fence report@\d+/\d+\n$")
 
     def test_acquire_and_the_decorator(self):
         self.assertEqual(len(set(re.findall(r"@\d+", self.output(self.example("acquire_release.py"))))), 2)

@@ -2,7 +2,7 @@
 //!
 //! The fields `otel.*` and `histogram.*` follow the conventions of `tracing-opentelemetry`.
 
-use palisade_types::{Fence, HolderInfo, Mode, SessionId, Time};
+use palisade_types::{Fence, HolderInfo, Mode, RunState, SessionId, SlotRun, Time};
 use tracing::field::{Empty, display};
 use tracing::level_filters::LevelFilter;
 use tracing::{Level, Span};
@@ -110,9 +110,8 @@ impl Wait {
         Box::new(Hold(Timed { span, kind, began: clock::now() }))
     }
 
-    /// The job's slot needs no run.
-    pub(crate) fn done(mut self) {
-        self.outcome = "done";
+    pub(crate) fn slot_over(mut self, last: &SlotRun) {
+        self.outcome = if last.state == RunState::Done { "done" } else { "error" };
     }
 
     pub(crate) fn failed(mut self, error: &AcquireError) {

@@ -107,6 +107,9 @@ fn each_wait_and_hold_of_a_lock_or_job_ends_once_with_its_outcome() {
         for _ in 0..2 {
             session.once("job", "first", async |_| io::Result::Ok(())).await.unwrap();
         }
+        for _ in 0..2 {
+            session.job("job", "bad").tries(1).run(async |_| Err::<(), _>("fails")).await.unwrap_err();
+        }
         drop(session.campaign("election", "me").lead().await.unwrap());
         // Its work hangs, so the guard is never dropped.
         let hung = session.advisory("hung").max_hold(Duration::from_millis(1)).acquire().await.unwrap();
@@ -123,12 +126,15 @@ fn each_wait_and_hold_of_a_lock_or_job_ends_once_with_its_outcome() {
         ["a", "lock", "error"],
         ["job", "job", "granted"],
         ["job", "job", "done"],
+        ["job", "job", "granted"],
+        ["job", "job", "error"],
         ["hung", "lock", "granted"],
     ]);
     assert_eq!(seen("palisade.wait"), waits);
     let holds = json!([
         ["a", "lock", "released"],
         ["b", "lock", "released"],
+        ["job", "job", "released"],
         ["job", "job", "released"],
         ["hung", "lock", "lost"],
     ]);

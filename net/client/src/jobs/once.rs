@@ -208,11 +208,11 @@ impl JobRequest {
         let JobRequest(mut request, slot) = self;
         request.observed = telemetry::Wait::begin(Kind::Job, &request.key, false);
         let mut turn = JobRequest::await_turn(&mut request, slot).await;
-        request.end_wait(match &mut turn {
-            Ok(Turn::Run(run)) => Ok(Some(&mut run.guard)),
-            Ok(Turn::Over(_)) => Ok(None),
-            Err(error) => Err(error),
-        });
+        match &mut turn {
+            Ok(Turn::Run(run)) => request.end_wait(Ok(&mut run.guard)),
+            Ok(Turn::Over(last)) => request.observed.take().into_iter().for_each(|wait| wait.slot_over(last)),
+            Err(error) => request.end_wait(Err(error)),
+        }
         match turn? {
             Turn::Run(run) => Ok(Turn::Run(run.taken_over(&request.fence_at).await?)),
             over => Ok(over),

@@ -115,7 +115,7 @@ impl Request {
         if self.class != Class::Election {
             self.observed = telemetry::Wait::begin(Kind::Lock, &self.key, self.place.is_some());
         }
-        let mut claimed = match self.place.take() {
+        let claimed = match self.place.take() {
             _ if let Some(id) = self.reservation.take() => {
                 Box::pin(self.claim(ClaimSpec::Step(spec, id))).await
             }
@@ -126,30 +126,29 @@ impl Request {
                 Box::pin(place.compare_during(self.claim(spec), &shared, key)).await
             }
         };
-        self.end_wait(claimed.as_mut().map(Claimed::guard).map_err(|error| &*error));
-        match claimed? {
-            Claimed::Granted(mut guard) => {
-                guard.limit_hold(self.max_hold);
-                if let Err(error) = guard.take_over_at(&self.fence_at).await {
-                    Box::pin(guard.release_after_work()).await;
-                    return Err(error.into());
-                }
-                Ok(guard)
-            }
+        let mut granted = claimed.and_then(|claimed| match claimed {
+            Claimed::Granted(guard) => Ok(guard),
             Claimed::SlotOver(_) => Err(bad("the node sent a job reply to a lock request".to_owned()).into()),
+        });
+        self.end_wait(granted.as_mut().map_err(|error| &*error));
+        let mut guard = granted?;
+        guard.limit_hold(self.max_hold);
+        if let Err(error) = guard.take_over_at(&self.fence_at).await {
+            Box::pin(guard.release_after_work()).await;
+            return Err(error.into());
         }
+        Ok(guard)
     }
 
-    /// Records the outcome of the wait, and begins the hold of a grant. A job whose slot is over has no guard.
-    pub(crate) fn end_wait(&mut self, outcome: Result<Option<&mut Guard>, &AcquireError>) {
-        let Some(wait) = self.observed.take() else { return };
-        match outcome {
-            Ok(Some(guard)) => {
+    /// Records the outcome of the wait, and begins the hold of a grant.
+    pub(crate) fn end_wait(&mut self, outcome: Result<&mut Guard, &AcquireError>) {
+        match (self.observed.take(), outcome) {
+            (Some(wait), Ok(guard)) => {
                 guard.claim.report.begin_hold(wait.granted(guard.fence()));
                 guard.claim.is_traced = true;
             }
-            Ok(None) => wait.done(),
-            Err(error) => wait.failed(error),
+            (Some(wait), Err(error)) => wait.failed(error),
+            (None, _) => {}
         }
     }
 
@@ -267,12 +266,6 @@ fn explain(error: AcquireError, handle: &Handle) -> AcquireError {
 pub(crate) enum Claimed {
     Granted(Guard),
     SlotOver(Box<SlotRun>),
-}
-
-impl Claimed {
-    fn guard(&mut self) -> Option<&mut Guard> {
-        if let Claimed::Granted(guard) = self { Some(guard) } else { None }
-    }
 }
 
 /// Refuses a maximum hold time in which no work could be done.

@@ -88,7 +88,7 @@ fn read_orders(orders: &mpsc::UnboundedSender<Order>) {
     stdio::read_stdin(|bytes| {
         for &byte in bytes {
             if byte != b'\n' {
-                line.extend(Some(byte).filter(|_| line.len() < LINE_BYTES_MAX));
+                line.extend((line.len() < LINE_BYTES_MAX).then_some(byte));
                 continue;
             }
             match std::mem::take(&mut line).trim_ascii() {

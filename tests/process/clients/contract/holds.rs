@@ -21,7 +21,7 @@ rows!(
     a_long_wait_for_a_returned_future_is_logged,
 );
 // The libraries that renew on their own threads, although the application has an event loop.
-rows!([python_aio PythonAio, rust_async RustAsync]; a_lease_outlasts_a_blocked_event_loop);
+rows!([python_aio PythonAio, node Node, rust_async RustAsync]; a_lease_outlasts_a_blocked_event_loop);
 
 fn a_wrapper_holds_until_its_work_has_finished(row: &Row) {
     holds_until_finished(row, false);

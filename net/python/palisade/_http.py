@@ -8,7 +8,7 @@ import sys
 from ._errors import Failure, Malformed, NotHttp, Unanswered
 
 LINE_MAX = 64 * 1024
-FIELDS_MAX = 100
+HEAD_LINES_MAX = 100
 
 
 class Exchange:
@@ -27,7 +27,7 @@ class Exchange:
         self._unparsed = b""
         # What the next line is, and how many bytes of the body come before that line.
         self._next, self._left = "status", 0
-        self._pending_status = self._fields = 0
+        self._pending_status = self._head_lines = 0
         self._is_old = False
 
     def header(self, name: str) -> str:
@@ -63,6 +63,10 @@ class Exchange:
         return b"".join(body)
 
     def _read_line(self, line: str) -> None:
+        # Interim responses count too, because a server could send them without end.
+        self._head_lines += self._next in ("status", "header", "trailer")
+        if self._head_lines > HEAD_LINES_MAX:
+            raise Malformed("the response has too many headers")
         if self._next == "status":
             parts = _parsed(r"http/1\.([0-9]) +([1-9][0-9][0-9])(?: .*)?", line, "status line")
             self._is_old, self._pending_status = parts[1] == "0", int(parts[2])
@@ -74,9 +78,6 @@ class Exchange:
             _parsed("", line, "chunk")
             self._next = "chunk"
         elif line:
-            self._fields += 1
-            if self._fields > FIELDS_MAX:
-                raise Malformed("the response has too many headers")
             if self._next == "header":
                 name, _, value = line.partition(":")
                 earlier = f"{self._headers[name]}, " if name in self._headers else ""

@@ -1,5 +1,8 @@
+import http.client
+import io
 import random
 import unittest
+from types import SimpleNamespace
 
 from palisade._errors import Malformed
 from palisade._events import EVENT_MAX, Message
@@ -38,6 +41,23 @@ class Responses(unittest.TestCase):
             data, body, _ = some_response(draw)
             self.assertEqual(read(pieces(draw, data))[:2], (202, body), data)
 
+    def test_odd_responses_read_as_with_http_client_wherever_they_are_cut(self):
+        for data in [
+            b"HTTP/1.1 204 No Content\r\nContent-Length: 5\r\n\r\n",
+            b"HTTP/1.1 304 Not Modified\r\nTransfer-Encoding: identity\r\n\r\nnext",
+            b"HTTP/1.0 200 OK\nContent-Length: 1\n\nab",
+            b"HTTP/1.1  503 \xe9\r\nContent-Length:\t002 \r\n\r\nabc",
+            b"HTTP/1.1 200 OK\r\nX: folded\r\n Content-Length: 1\r\n\r\nab",
+            b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 1\r\n\r\nab",
+            b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n2 \r\nab\r\n00\r\n\r\n",
+            b"HTTP/1.1 100 Continue\r\nContent-Length: 1\r\n\r\nHTTP/1.1 200 OK\r\n\r\nab",
+        ]:
+            standard = http.client.HTTPResponse(SimpleNamespace(makefile=lambda _, data=data: io.BytesIO(data)))
+            standard.begin()
+            expected = (standard.status, standard.read(), "")
+            for cut in range(len(data)):
+                self.assertEqual(read([data[:cut], data[cut:]]), expected, (data, cut))
+
     def test_a_part_of_an_answer_is_no_answer(self):
         draw = random.Random(2)
         for _ in range(1000):
@@ -74,6 +94,7 @@ class Responses(unittest.TestCase):
         ]:
             with self.assertRaises(Malformed):
                 exchange().feed(b"HTTP/1.1 200 OK\r\n" + rest)
+        self.assertRaises(Malformed, exchange().feed, b"HTTP/1.1 100 Continue\r\n\r\n" * 200)
 
 
 class Events(unittest.TestCase):

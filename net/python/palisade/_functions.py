@@ -138,7 +138,10 @@ class JobFunction(Generic[T]):
 
     def signature(self, is_method: bool) -> Signature:
         """The function's signature without the run."""
-        signature = signature_of(self._function)
+        try:
+            signature = signature_of(self._function)
+        except ValueError:  # Some functions of C have no signature.
+            signature = signature_of(lambda *args, **kwargs: None)
         parameters, at = list(signature.parameters.values()), int(is_method)
         if len(parameters) <= at or parameters[at].kind > parameters[at].VAR_POSITIONAL:
             raise TypeError(_USAGE)

@@ -260,6 +260,9 @@ class Decorator(WithCluster, unittest.TestCase):
             self.assertEqual(job(which)(tenant, extra="e", width=2), f"{self.key}/{filled}")
         self.assertRaisesRegex(TypeError, "between processes", self.client.once("{tenant}", slot="s")(which), object())
 
+    def test_a_job_with_braces_in_its_key_runs_a_function_that_has_no_signature(self):
+        self.assertTrue(self.client.once(self.a, slot="s").run(type))
+
     def test_a_job_runs_once_for_each_tenant_however_it_is_called(self):
         async def note_async(run, tenant):
             ran.append(tenant)

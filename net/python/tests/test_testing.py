@@ -27,6 +27,15 @@ class Attached(WithCluster, unittest.TestCase):
         self.assertEqual(self.claims(), (0, 0))
         self.assertEqual(self.client.get(self.a), "kept")
 
+    def test_it_frees_what_the_applications_clients_took_from_it(self):
+        real = Server(self, granting)
+        with mock.patch.dict(os.environ, PALISADE_URL=real.url):
+            application = self.new_client()
+        with self.cluster:
+            self.lock(application).acquire()
+            self.assertEqual(self.claims(), (1, 0))
+        self.assertEqual((self.claims(), real.requests), ((0, 0), []))
+
     def test_revoke_tells_every_kind_of_holder_before_it_returns(self):
         clients, spared = (self.client, self.rival), self.lock().acquire()
         holders = {
@@ -98,6 +107,15 @@ class Temporary(WithCluster, unittest.TestCase):
         """
         self.output(self.script(source, PALISADE_URL=real.url, OTHER=Server(self, granting).url))
         self.assertEqual({body.get("key") for _, body in real.requests} - {None}, {"held", "afterwards"})
+
+    def test_the_newest_of_several_running_fixtures_gets_the_calls(self):
+        with Cluster() as outer:
+            client = self.new_client(ttl=300)
+            with Cluster() as inner:
+                client.set("k", "inner")
+                self.assertEqual(inner.client().get("k"), "inner")
+            client.set("other", "outer")
+            self.assertEqual(outer.client().list_keys(), {"other": "outer"})
 
     def test_an_import_under_a_fixture_works_with_only_the_commands_variable(self):
         with mock.patch.dict(os.environ, PALISADE_URL="", PALISADE_ENDPOINTS="127.0.0.1:1"), Cluster() as cluster:

@@ -226,6 +226,22 @@ class Tools(WithCluster, unittest.TestCase):
         """
         self.assertEqual(self.output(self.script(source)).split(), ["False", WAIT, HOLD])
 
+    def test_a_forked_child_leaves_the_open_spans_to_its_parent(self):
+        need("opentelemetry"), need("opentelemetry.sdk")
+        source = """
+            import os, sys, palisade
+            from opentelemetry import trace
+            from opentelemetry.sdk.trace import TracerProvider, export
+            trace.set_tracer_provider(provider := TracerProvider())
+            exporter = export.ConsoleSpanExporter(formatter=lambda span: span.name + " ")
+            provider.add_span_processor(export.SimpleSpanProcessor(exporter))
+            with palisade.lock(KEY, advisory=True):
+                if not os.fork():
+                    sys.exit()
+                os.wait()
+        """
+        self.assertEqual(self.output(self.script(source, PYTHONWARNINGS="ignore")).split(), [WAIT, HOLD])
+
     def test_no_thread_of_the_client_starts_in_the_context_of_a_request(self):
         request, seen, start = ContextVar("request", default=None), Counter(), threading.Thread.start
 

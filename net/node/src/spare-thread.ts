@@ -8,7 +8,7 @@ import type { Attempt, Repeat } from "./attempts.js";
 import { calibration } from "./clock.js";
 import { credentialsFrom, type Copies } from "./credentials.js";
 import { problemOf } from "./errors.js";
-import { Lease } from "./lease.js";
+import { isOfClaim, Lease } from "./lease.js";
 import { Log } from "./log.js";
 import { Proxies } from "./proxies.js";
 import type { Endpoint } from "./settings.js";
@@ -34,12 +34,13 @@ async function keep({ endpoints, pin, defaultCas, handle, ttlMs, times, ...copie
   const [lease, open]: [Lease, Attempt[]] = [new Lease(ttlMs, times), []];
   const repeat: Repeat = { signals: [], lane: "life", stubborn: true, leftMs: () => lease.leftMs(), open };
   // Only the event loop can tell the application of a loss, so the lease then runs out unless the loop renews it.
+  // A displaced registration is no loss, because it stays valid and returns.
   let lossAt = -Infinity;
   const isDue = (): boolean => lease.needsSpare && lease.startedAt > lossAt;
   const renewBy = async (attempt: Attempt): Promise<void> => {
     if (!isDue()) throw new Error("the renewal is no longer needed");
     const { lostTickets } = await proxies.send<{ lostTickets: number[] }>(attempt, RENEW, { session: handle });
-    if (lostTickets.length > 0) lossAt = Math.max(lossAt, attempt.sentAt);
+    if (lostTickets.some(isOfClaim)) lossAt = Math.max(lossAt, attempt.sentAt);
     else lease.extend(attempt.sentAt);
   };
   const heed = (error: unknown): unknown => problemOf(error) && (lossAt = Infinity);

@@ -206,7 +206,8 @@ describe("a write", { concurrency: true }, () => {
     const kinds = [(client) => client.set.bind(client, "k"), (_, registration) => registration.set.bind(registration)];
     for (const [first, second] of kinds.flatMap((first) => kinds.map((second) => [first, second]))) {
       const [stop, arrived, released] = [new AbortController(), gate(), gate()];
-      const route = (answer) => ({ ticket }) => (ticket === 2 ? arrived.open() : answer);
+      let writes = 0;
+      const route = (answer) => () => (++writes === 2 ? arrived.open() : answer);
       const proxy = await mock(t, { "keys/write": route(written()), "keys/put": route({}), release: () => released });
       const client = clientOf(t, proxy.url);
       const registration = await client.register("k", "0");
@@ -217,7 +218,7 @@ describe("a write", { concurrency: true }, () => {
       await assert.rejects(abandoned, mayHaveBeenApplied);
       await proxy.until("release", 1);
       await client.get("k");
-      assert.ok(proxy.seen.every(({ body }) => body.ticket !== 3));
+      assert.equal(writes, 2);
       released.open({ outcome: "cancelled" });
       await later;
     }

@@ -28,9 +28,10 @@ describe("under a fixture", { concurrency: 2 }, () => {
       await new Client(PALISADE_URL + "/").get("named");
       await new Client([OTHER, PALISADE_URL]).get("listed");
       await new Client(OTHER).get("other");
+      await new Client(new URL(OTHER)).get("object");
       await new Client(FIRST).get("first");
       await first.client().get("own");`;
-    assert.deepEqual((await play(t, source)).keys, ["", "first own", "early bare named listed", "other"]);
+    assert.deepEqual((await play(t, source)).keys, ["", "first own", "early bare named listed", "other object"]);
   });
 
   test("a used client moves to the newest fixture and back, and keeps what it holds", async (t) => {

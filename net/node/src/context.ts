@@ -3,13 +3,7 @@
 // `AsyncLocalStorage` also follows sockets and other long-lived resources. A shared connection then runs the callbacks
 // of all tasks in the context of the task that happened to create it.
 
-import {
-  AsyncLocalStorage,
-  AsyncResource,
-  createHook,
-  executionAsyncId,
-  executionAsyncResource,
-} from "node:async_hooks";
+import { AsyncResource, createHook, executionAsyncId, executionAsyncResource } from "node:async_hooks";
 
 type Carrier<T> = Record<symbol, T | undefined>;
 
@@ -30,35 +24,28 @@ function continuesTask(type: string, trigger: number, resource: object): boolean
 }
 
 export class Context<T> {
-  /** Whether the runtime has Node's hooks for promises. That is known after the first `run`. */
-  #seesPromises?: boolean;
-  readonly #storage = new AsyncLocalStorage<T>();
   readonly #slot = Symbol("palisade");
+  readonly #hook = createHook({
+    init: (_id, type, trigger, resource) => {
+      const value = this.own;
+      (resource as Carrier<T>)[this.#slot] = value && continuesTask(type, trigger, resource) ? value : undefined;
+    },
+  });
 
   /** The value of the task that is running. */
   get own(): T | undefined {
-    return this.#seesPromises ? (executionAsyncResource() as Carrier<T>)[this.#slot] : this.#storage.getStore();
+    return (executionAsyncResource() as Carrier<T>)[this.#slot];
   }
 
   run<R>(value: T, work: () => R): R {
-    this.#seesPromises ??= this.#followPromises();
-    const carrier = (this.#seesPromises ? executionAsyncResource() : {}) as Carrier<T>;
+    this.#hook.enable();
+    const carrier = executionAsyncResource() as Carrier<T>;
     const outer = carrier[this.#slot];
     carrier[this.#slot] = value;
     try {
-      return this.#storage.run(value, work);
+      return work();
     } finally {
       carrier[this.#slot] = outer;
     }
-  }
-
-  #followPromises(): boolean {
-    if ("Bun" in globalThis || "Deno" in globalThis) return false;
-    const init = (_id: number, type: string, trigger: number, resource: object): void => {
-      const value = this.own;
-      (resource as Carrier<T>)[this.#slot] = value && continuesTask(type, trigger, resource) ? value : undefined;
-    };
-    createHook({ init }).enable();
-    return true;
   }
 }

@@ -28,12 +28,14 @@ describe("a program", { concurrency: true }, () => {
   });
 
   test("tracks no async context unless it asks for that", async (t) => {
-    const source = `${START} import { AsyncLocalStorage } from "node:async_hooks"; import { mock } from "node:test";
+    const source = `${START} import { AsyncLocalStorage, createHook } from "node:async_hooks";
+      import { mock } from "node:test";
       const runs = mock.method(AsyncLocalStorage.prototype, "run");
+      const hooks = mock.method(Object.getPrototypeOf(createHook({})), "enable");
       await client.lock("k", { advisory: true }, () => client.lockAll(["a"], { advisory: true }, () => {}));
-      const before = runs.mock.callCount();
+      const before = runs.mock.callCount() + hooks.mock.callCount();
       await new Client({ trackCallers: true }).lock("k", { advisory: true }, () => {});
-      console.log(before, runs.mock.callCount());`;
+      console.log(before, hooks.mock.callCount());`;
     assert.equal(await program(source, { PALISADE_URL: (await mock(t)).url }), "0 1");
   });
 

@@ -22,7 +22,7 @@ export class Check {
   #askedAt = -Infinity;
   /** How many URLs are being asked. */
   #open = 0;
-  #news = new Trigger();
+  #news = Promise.withResolvers<void>();
   #cancelTimer = ignore;
 
   constructor(
@@ -36,9 +36,7 @@ export class Check {
   async pass(attempt: Attempt): Promise<void> {
     const { route } = attempt;
     if (this.#ids.size === 0 && (this.#reported.has(route) || now() >= this.#askedAt + CHECK_MS)) this.#askAll(route);
-    while (!this.over.aborted && !this.#failures.has(route) && !attempt.closed) {
-      await new Promise((resolve) => onAbort([this.#news], resolve));
-    }
+    while (!this.over.aborted && !this.#failures.has(route) && !attempt.closed) await this.#news.promise;
     if (this.over.aborted && this.#isMixed) {
       throw new MixedClustersError(Array.from(this.#ids, ([{ name }, id]) => `${name} serves cluster ${id}`));
     }
@@ -103,8 +101,7 @@ export class Check {
   }
 
   #announce(): void {
-    const news = this.#news;
-    this.#news = new Trigger();
-    news.abort();
+    this.#news.resolve();
+    this.#news = Promise.withResolvers();
   }
 }

@@ -146,8 +146,7 @@ class CredentialFile<T> implements Credential<T> {
     this.#isPipe = file.isFIFO() && this.#content === undefined;
     if (!this.#isPipe) throw new Error("it is not a regular file of at most 4 MiB");
     const id = `${file.dev}:${file.ino}:${file.birthtimeMs}`;
-    if (!pipes.has(id)) pipes.set(id, fs.readFileSync(this.path));
-    return pipes.get(id)!;
+    return pipes.getOrInsertComputed(id, () => fs.readFileSync(this.path));
   }
 }
 

@@ -77,8 +77,8 @@ export class Explainer {
     const due = now() - DELAY_MS;
     const waits = [...this.#waits].filter(([, { since }]) => since <= due).sort(([, a], [, b]) => a.since - b.since);
     // The cluster does not see the callers in the client's queue, so the oldest claim of their key speaks for them.
-    const behind = new Map<string, Wait[]>();
-    for (const [, wait] of waits) if (wait.ticket === undefined) append(behind, wait.key, wait);
+    const queued = waits.map(([, wait]) => wait).filter(({ ticket }) => ticket === undefined);
+    const behind = Map.groupBy(queued, ({ key }) => key);
     const changes: Change[] = [];
     for (const [call, wait] of waits) {
       if (wait.ticket === undefined) continue;
@@ -94,10 +94,6 @@ export class Explainer {
     }
     return changes.sort((a, b) => Number(b.namesOwn) - Number(a.namesOwn) || a.wait.failures - b.wait.failures);
   }
-}
-
-function append<T>(lists: Map<string, T[]>, name: string, item: T): void {
-  if (!lists.get(name)?.push(item)) lists.set(name, [item]);
 }
 
 /** Makes one attempt, and returns whether it has succeeded. Its failure does not count against the route. */

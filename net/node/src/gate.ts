@@ -5,6 +5,7 @@ import http from "node:http";
 import https from "node:https";
 
 import type { Credentials } from "./credentials.js";
+import { parse } from "./json.js";
 import { tlsOptions } from "./trust.js";
 import type { TakeOverDetails } from "./types.js";
 import { abortable, after, ignore, Trigger } from "./waiting.js";
@@ -18,7 +19,7 @@ const REFUSALS = new Set<unknown>(
 );
 
 export function gateUrl(given: string | URL): URL {
-  const url = URL.canParse(String(given)) ? new URL(given) : undefined;
+  const url = URL.parse(String(given));
   if (url && /^https?:$/.test(url.protocol)) return url;
   // The message must not repeat the password of a database's URL.
   throw new TypeError(
@@ -62,19 +63,11 @@ async function responseTo(request: http.ClientRequest): Promise<[number, string]
 
 function checkResponse(url: URL, status: number, body: string): void {
   if (body.startsWith("this gate requires TLS")) throw failure(url, "requires TLS; hint: use https://", false);
-  const { error, message = error } = fieldsOf(body);
+  const { error, message = error } = parse(body) ?? {};
   const [isOutage, isRedirect] = [OUTAGES.includes(status), status >= 300 && status < 400];
   if (!isOutage && !isRedirect && !(status >= 400 && REFUSALS.has(error))) return;
   const detail = typeof message === "string" ? `: ${message}` : "";
   throw failure(url, `responded with status ${status}${detail}`, isOutage || error === "superseded");
-}
-
-function fieldsOf(body: string): { error?: unknown; message?: unknown } {
-  try {
-    return Object(JSON.parse(body)) as object;
-  } catch {
-    return {};
-  }
 }
 
 function failure(url: URL, what: string, mayRetry: boolean): Error {

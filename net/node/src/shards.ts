@@ -71,16 +71,13 @@ export class Shards {
   }
 
   batchesOf(shard: Shard): Batches {
-    let batches = this.#batches.get(shard);
-    if (!batches) this.#batches.set(shard, (batches = new Batches(this.#proxies)));
-    return batches;
+    return this.#batches.getOrInsertComputed(shard, () => new Batches(this.#proxies));
   }
 
   /** The proxy reads the job's record, so the request needs the job's shard. */
   async askForSlot<T>(key: string, body: object, repeat: Repeat): Promise<T> {
     const shard = this.knows(key) ? this.of(key) : await this.lookUp(key, { ...repeat, job: undefined });
-    let batches = this.#slots.get(shard);
-    if (!batches) this.#slots.set(shard, (batches = new Batches(this.#proxies, 1)));
+    const batches = this.#slots.getOrInsertComputed(shard, () => new Batches(this.#proxies, 1));
     return batches.call("/v1/jobs/slot", () => body, repeat);
   }
 

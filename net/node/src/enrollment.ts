@@ -8,7 +8,6 @@ import { now } from "./clock.js";
 import { inDoubt, isBanishment, isTooLarge, lossOf, LostError } from "./errors.js";
 import { mayHaveBeenApplied, problemOf, quoted } from "./errors.js";
 import { Tenure } from "./grant.js";
-import type { Log } from "./log.js";
 import type { Session } from "./session.js";
 import type { Sessions } from "./sessions.js";
 import { atMost, backoff, detached, ignore, onAbort, pause, throwIfAborted, Trigger } from "./waiting.js";
@@ -47,7 +46,6 @@ export class Enrollment extends Tenure {
   constructor(
     key: string,
     readonly sessions: Sessions,
-    readonly log: Log,
   ) {
     super(key, sessions.blocks.stop);
   }
@@ -133,7 +131,7 @@ export class Enrollment extends Tenure {
     if (!this.#hasWatched && this.sessions.watching < WATCHES_MAX) detached(() => this.#watch(session)).catch(ignore);
     if (!this.#hasWarned || put.displaced.aborted) return;
     this.#hasWarned = false;
-    this.log.info(`${quoted(this.key)} is registered again`);
+    this.sessions.proxies.log.info(`${quoted(this.key)} is registered again`);
   }
 
   /** A watch can lag, so an early renewal decides whether the key was lost. After a refusal, the regular ones do. */
@@ -187,13 +185,13 @@ export class Enrollment extends Tenure {
   #lose(loss: LostError): void {
     if (this.#over.aborted) return;
     this.taken.abort(loss);
-    this.log.warn(lossOf(this.key, loss));
+    this.sessions.proxies.log.warn(lossOf(this.key, loss));
   }
 
   /** Warns once until the key is back. */
   #warn(problem: string): void {
     if (this.#hasWarned || this.#over.aborted) return;
     this.#hasWarned = true;
-    this.log.warn(`cannot keep ${quoted(this.key)} registered, retrying: ${problem}`);
+    this.sessions.proxies.log.warn(`cannot keep ${quoted(this.key)} registered, retrying: ${problem}`);
   }
 }

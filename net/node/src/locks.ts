@@ -7,7 +7,6 @@ import { Grant, type Mode } from "./grant.js";
 import { Lock } from "./held.js";
 import type { Keys } from "./keys.js";
 import { takeAll } from "./lockset.js";
-import type { Log } from "./log.js";
 import { checkReentry } from "./reentry.js";
 import type { Sessions } from "./sessions.js";
 import { deadlineOf } from "./settings.js";
@@ -21,7 +20,6 @@ export class Locks {
   constructor(
     readonly sessions: Sessions,
     readonly keys: Keys,
-    readonly log: Log,
   ) {}
 
   /** `earlier` are the locks that a set has taken before this one. */
@@ -42,7 +40,7 @@ export class Locks {
     const twice = [...resources.values()].find((resource, index, all) => resource && all.indexOf(resource) < index);
     if (twice) {
       const problem = `several keys of a set protect the resource ${quoted(twice)}, which cannot compare their fences`;
-      this.log.warnOnce("resource", `${problem}; hint: give each key its own resource`);
+      this.sessions.proxies.log.warnOnce("resource", `${problem}; hint: give each key its own resource`);
     }
     const take = (key: string, timeoutMs: number, stop: Trigger, earlier: readonly Lock[]): Promise<Lock> =>
       this.take(key, { ...options, resource: resources.get(key), timeoutMs }, stop, earlier);
@@ -72,8 +70,8 @@ export class Locks {
     }
     grant.beginWork(visit);
     const { of: size, conflict } = grant.claim.answer;
-    if (conflict) this.log.warnOfConflict(key, conflict);
-    if (size) this.log.warn(`pool ${quoted(key)} has size ${size}, not the requested ${of}`);
+    if (conflict) this.sessions.proxies.log.warnOfConflict(key, conflict);
+    if (size) this.sessions.proxies.log.warn(`pool ${quoted(key)} has size ${size}, not the requested ${of}`);
     holder?.adopt(grant);
     grant.startMaxHold(maxHoldMs);
     return new Lock(grant, this.keys, signal);

@@ -19,7 +19,6 @@ interface Sharded {
 }
 
 export class Shards {
-  readonly #proxies: Proxies;
   readonly #known = new Map<string, number>();
   #hasOneShard = false;
   /** Ends the lookups that an answer has made needless. */
@@ -31,8 +30,7 @@ export class Shards {
   readonly #slots = new Map<Shard, Batches>();
   #readsBlindly = false;
 
-  constructor(proxies: Proxies) {
-    this.#proxies = proxies;
+  constructor(readonly proxies: Proxies) {
     this.#lists = new Batches(proxies, LISTS_MAX);
     this.#lookups = new Batches(proxies);
     // One lookup goes first, because its answer may spare all others.
@@ -71,13 +69,13 @@ export class Shards {
   }
 
   batchesOf(shard: Shard): Batches {
-    return this.#batches.getOrInsertComputed(shard, () => new Batches(this.#proxies));
+    return this.#batches.getOrInsertComputed(shard, () => new Batches(this.proxies));
   }
 
   /** The proxy reads the job's record, so the request needs the job's shard. */
   async askForSlot<T>(key: string, body: object, repeat: Repeat): Promise<T> {
     const shard = this.knows(key) ? this.of(key) : await this.lookUp(key, { ...repeat, job: undefined });
-    const batches = this.#slots.getOrInsertComputed(shard, () => new Batches(this.#proxies, 1));
+    const batches = this.#slots.getOrInsertComputed(shard, () => new Batches(this.proxies, 1));
     return batches.call("/v1/jobs/slot", () => body, repeat);
   }
 

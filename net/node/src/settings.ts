@@ -51,10 +51,12 @@ export function checkOptions(options: object, ...known: string[]): void {
   }
 }
 
+export function checkMs(name: string, ms: number): void {
+  if (typeof ms !== "number" || !(ms >= 0)) throw new TypeError(`${name} must be at least 0 milliseconds, not ${ms}`);
+}
+
 export function deadlineOf(timeoutMs = Infinity): number {
-  if (typeof timeoutMs !== "number" || !(timeoutMs >= 0)) {
-    throw new TypeError(`timeoutMs must be at least 0 milliseconds, not ${timeoutMs}`);
-  }
+  checkMs("timeoutMs", timeoutMs);
   return timeoutMs === Infinity ? Infinity : now() + timeoutMs;
 }
 
@@ -72,9 +74,7 @@ export function resolveSettings(options: ClientOptions): Settings {
     throw new TypeError(`ttlMs must be a whole number of milliseconds between 500 and 3600000, not ${ttlMs}`);
   }
   const { closeGraceMs = 5000 } = options;
-  if (typeof closeGraceMs !== "number" || !(closeGraceMs >= 0)) {
-    throw new TypeError(`closeGraceMs must be at least 0 milliseconds, not ${closeGraceMs}`);
-  }
+  checkMs("closeGraceMs", closeGraceMs);
   const [log, url] = [new Log(options.logger), options.url ?? variable(options, "PALISADE_URL")];
   const endpoints = parseUrls(url ?? defaultUrl(options));
   if (tied && !endpoints.some(isUnix)) {

@@ -8,7 +8,7 @@ import { Grant } from "./grant.js";
 import { Outage } from "./outage.js";
 import type { Proxies } from "./proxies.js";
 import type { Sessions } from "./sessions.js";
-import { deadlineOf } from "./settings.js";
+import { checkMs } from "./settings.js";
 import { jobHeader, resolveSlot } from "./slots.js";
 import { Visit } from "./telemetry.js";
 import type { OnceOptions, RunRecord } from "./types.js";
@@ -47,10 +47,9 @@ export class Turn {
     readonly closed: Trigger,
   ) {
     const { retryAfterMs = 0, timeoutMs = TIMEOUT_MS } = options;
-    if (typeof retryAfterMs !== "number" || !(retryAfterMs >= 0)) {
-      throw new TypeError(`retryAfterMs must be at least 0 milliseconds, not ${retryAfterMs}`);
-    }
-    this.#timeoutMs = deadlineOf(timeoutMs) === Infinity ? TIMEOUT_MS_MAX : timeoutMs;
+    checkMs("retryAfterMs", retryAfterMs);
+    checkMs("timeoutMs", timeoutMs);
+    this.#timeoutMs = Math.min(timeoutMs, TIMEOUT_MS_MAX);
     this.#outage = timeoutMs > 0 ? new Outage(proxies, key) : undefined;
     this.#visit = Visit.begin("job", key);
   }

@@ -78,7 +78,6 @@ export class PalisadeError extends Error {
 
 /** The key was not granted in time, because another caller holds it. The `code` is `busy`. */
 export class BusyError extends PalisadeError {
-  /** The name of the error's class. */
   override name = "BusyError";
 
   /** Creates an error for a key that is held. */
@@ -99,7 +98,6 @@ export class BusyError extends PalisadeError {
  * `code` is `conflict`.
  */
 export class ConflictError extends PalisadeError {
-  /** The name of the error's class. */
   override name = "ConflictError";
 
   /** Creates an error for a key whose revision did not match. */
@@ -145,7 +143,6 @@ const LOSSES: Record<LostReason, string> = {
  * is permanent: to continue, acquire the key again. The `code` is `lost`.
  */
 export class LostError extends PalisadeError {
-  /** The name of the error's class. */
   override name = "LostError";
 
   /** Creates an error for a loss with the given reason. */
@@ -191,7 +188,6 @@ export function withFailures(
  * outcome is unknown. The `code` is `unavailable`.
  */
 export class UnavailableError extends PalisadeError {
-  /** The name of the error's class. */
   override name = "UnavailableError";
 
   /**
@@ -214,7 +210,6 @@ export class UnavailableError extends PalisadeError {
  * The cluster or a proxy rejected the request. The `code` is the code of the {@link Problem}, such as `not_allowed`.
  */
 export class RefusedError extends PalisadeError {
-  /** The name of the error's class. */
   override name = "RefusedError";
 
   /** Creates an error from an error response. */
@@ -243,7 +238,6 @@ function explain(problem: Problem): string {
  * delays the next attempt beyond the call's timeout. The `code` is `given_up`.
  */
 export class GivenUpError extends PalisadeError {
-  /** The name of the error's class. */
   override name = "GivenUpError";
 
   /** Creates an error for this slot of the job `key`. */
@@ -266,7 +260,6 @@ const UNPREPARED = /palisade_take_over.* does not exist|no such table: palisade_
  * the gate or the function. The `code` is `takeover_failed`.
  */
 export class TakeoverError extends PalisadeError {
-  /** The name of the error's class. */
   override name = "TakeoverError";
 
   /** Creates an error for a takeover that has failed with this cause. */

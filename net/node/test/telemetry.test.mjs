@@ -14,7 +14,7 @@ import { AlwaysOffSampler, TracerProvider } from "@opentelemetry/sdk-trace";
 import { attach } from "palisade-client/testing";
 
 import { ADVISORY, clientOf, CLUSTER, fresh, granted, mock, queued, recorder, silent } from "./support.mjs";
-import { times, until, untilWaiting } from "./support.mjs";
+import { suspend, SUSPENDS, times, until, untilWaiting } from "./support.mjs";
 
 context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
 
@@ -135,6 +135,27 @@ test("histograms need no sampled span, and only a sampled span changes the reque
       ]);
     });
   }
+});
+
+test("a hold whose lease runs out is lost, and is measured in seconds", SUSPENDS, async (t) => {
+  const [{ values, histograms }, proxy] = [observe(t), await mock(t)];
+  const lock = await clientOf(t, { url: proxy.url, logger: recorder() }).lock("k", ADVISORY);
+  suspend(1000);
+  await assert.rejects(lock.release(), { reason: "deadline_passed" });
+  assert.deepEqual(values("hold", "outcome"), ["lost"]);
+  assert.equal(Math.round((await histograms())[1].dataPoints[0].value.sum / 1000), 1);
+});
+
+test("a job that does not start ends its wait", async (t) => {
+  const ends = {
+    busy: () => ({ status: 409, code: "held" }),
+    error: ({ ticket }) => ({ state: "given_up", ticket }),
+    canceled: () => stop.abort(),
+  };
+  const [{ values }, stop] = [observe(t), new AbortController()];
+  const client = clientOf(t, (await mock(t, { "jobs/once": (body) => ends[body.key](body) })).url);
+  for (const key in ends) await assert.rejects(client.once(key, { slot: "s", signal: stop.signal }, assert.fail));
+  assert.deepEqual([values("wait", "outcome"), values("hold", "outcome")], [Object.keys(ends), []]);
 });
 
 test("a provider that throws breaks no lock", async (t) => {

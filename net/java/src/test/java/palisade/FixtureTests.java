@@ -102,9 +102,10 @@ final class FixtureTests {
             var held = used.lock(key, ADVISORY);
             try (var cluster = TestCluster.start(); var own = cluster.client(); var unused = Client.create();
                     var explicit = Client.builder().url(System.getenv("PALISADE_URL")).build();
+                    var mixed = Client.builder().url(cluster.url() + "," + System.getenv("PALISADE_URL")).build();
                     var fake = new FakeProxy().script(Request.ACQUIRE, FakeProxy.GRANTED);
                     var chosen = fake.builder().build()) {
-                for (var client : List.of(used, unused, explicit)) {
+                for (var client : List.of(used, unused, explicit, mixed)) {
                     for (var call : List.<Suite.Action>of(() -> client.lock(key + 1, ADVISORY),
                             () -> client.lockAll(List.of(key + 1), ADVISORY), () -> client.campaign(key + 1, "me"),
                             () -> client.lead(key + 1, "me", term -> { }), () -> client.register(key + 1, "me"),
@@ -125,9 +126,10 @@ final class FixtureTests {
 
     void aLockSurvivesAnInterruptedCluster() throws Exception {
         Suite.need("PALISADE_BIN");
+        var log = new Log();
         var cluster = TestCluster.start();
         try (cluster) {
-            var client = cluster.builder().ttl(Duration.ofMinutes(5)).build();
+            var client = cluster.builder().ttl(Duration.ofMinutes(5)).logger(log).build();
             var lock = client.lock(key, ADVISORY);
             cluster.interrupt();
             cluster.interrupt();
@@ -138,6 +140,7 @@ final class FixtureTests {
             equal(cluster.client().describe(key).holders().getFirst().epoch(), lock.epoch());
             cluster.interrupt();
         }
+        check(!log.lines.toString().contains("cannot close the session"), "the close has waited for the outage");
         has(fails(IllegalStateException.class, cluster::resume), "closed");
         try (var attached = attached()) {
             has(fails(IllegalStateException.class, attached::interrupt), "attached");

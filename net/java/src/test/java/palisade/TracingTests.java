@@ -147,6 +147,16 @@ final class TracingTests {
                 .toList(), List.of(named(WAIT).get(4), named(HOLD).get(3)));
     }
 
+    void workThatEndsAfterTheSignalOfACloseHasLostItsHold() throws Exception {
+        Suite.need("PALISADE_URL");
+        var client = Client.builder().closeGrace(Duration.ZERO).telemetry(Telemetry.of(sdk)).build();
+        fails(LostException.class, () -> client.withLock(key, ADVISORY, lock -> {
+            client.close();
+            return null;
+        }));
+        equal(values(HOLD, "outcome"), List.of("lost"));
+    }
+
     void theHistogramsCountUnsampledCallsAndHaveNoKeys() throws Exception {
         try (var client = traced(sdk(Sampler.alwaysOff()))) {
             client.lock(key, ADVISORY).close();

@@ -11,6 +11,7 @@ import java.util.Map;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.stream.Collectors;
 
 /** Keeps sessions as a proxy does, and gives scripted answers to all else. */
 final class FakeProxy implements AutoCloseable {
@@ -66,21 +67,33 @@ final class FakeProxy implements AutoCloseable {
                 .map(request -> request.getValue().get(member).value()).toList();
     }
 
-    private void serve(HttpExchange exchange) throws IOException {
-        String path = exchange.getRequestURI().getPath();
-        var body = Json.parse(exchange.getRequestBody().readAllBytes());
+    private String answer(String path, Json body) {
         requests.add(Map.entry(path, body));
-        exchange.getRequestHeaders().getOrDefault("Palisade-Job", List.of()).forEach(job -> jobs.add(path + " " + job));
         if (path.equals(Request.OPEN)) {
             onOpen.run();
         }
         var script = scripts.get(path);
-        String answer = script != null ? script.size() > 1 ? script.remove() : script.element()
-                : path.equals(Request.OPEN)
-                ? "200 {'session':'0-1." + body.get("secret").text() + "','session_id':'0-1','ttl_ms':30000}"
-                : path.equals(Request.CLUSTER_ID)
-                ? "200 {'cluster':'" + (cluster != null ? cluster : "0123456789abcdef") + "'}"
-                : "404 <html>";
+        if (script != null) {
+            return script.size() > 1 ? script.remove() : script.element();
+        }
+        return switch (path) {
+            case Request.OPEN ->
+                    "200 {'session':'0-1." + body.get("secret").text() + "','session_id':'0-1','ttl_ms':30000}";
+            case Request.CLUSTER_ID -> "200 {'cluster':'" + (cluster != null ? cluster : "0123456789abcdef") + "'}";
+            // Timing decides whether concurrent calls go in a batch.
+            case Request.BATCH -> body.get("calls").list().stream()
+                    .map(call -> answer(call.get("path").text(), call.get("body")))
+                    .map(part -> "{'status':" + part.substring(0, 3) + ",'body':" + part.substring(4) + "}")
+                    .collect(Collectors.joining(",", "200 {'answers':[", "]}"));
+            default -> "404 <html>";
+        };
+    }
+
+    private void serve(HttpExchange exchange) throws IOException {
+        String path = exchange.getRequestURI().getPath();
+        var body = Json.parse(exchange.getRequestBody().readAllBytes());
+        exchange.getRequestHeaders().getOrDefault("Palisade-Job", List.of()).forEach(job -> jobs.add(path + " " + job));
+        String answer = answer(path, body);
         exchange.getResponseHeaders().add("Content-Type", path.equals(Request.WATCH) ? "text/event-stream" : "any/any");
         exchange.getResponseHeaders().add("Palisade-Answer", exchange.getRequestHeaders().getFirst("Palisade-Request"));
         if (cluster != null) {

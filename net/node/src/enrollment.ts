@@ -117,7 +117,7 @@ export class Enrollment extends Tenure {
       this.#warn("another session has replaced or deleted the key");
       void this.#restore();
     });
-    const draw = (): number => (session.forget(put.ticket), (put.ticket = session.draw("registration", put.displaced)));
+    const draw = (): number => (session.forget(put.ticket), (put.ticket = session.drawForPut(put.displaced)));
     const fields = { key: this.key, ...value, registration: this.#id, replace: this.#acknowledged ? undefined : true };
     try {
       await writeAsOwner(session, "/v1/keys/put", fields, { signal, draw });

@@ -8,11 +8,6 @@ const TICK_MS = 1000;
 const [STARTED_AT, AWAKE_UNTIL, KEPT_UNTIL] = [0, 1, 2];
 const ENDED = -1;
 
-/** Claims have odd tickets, and registrations even ones. The spare thread so needs no message for each ticket. */
-export function isOfClaim(ticket: number): boolean {
-  return ticket % 2 === 1;
-}
-
 export class Lease {
   #tickedAt = 0;
   /** How many locks and jobs the session holds. */

@@ -7,7 +7,7 @@ import { calibration } from "./clock.js";
 import type { Log } from "./log.js";
 import type { Session } from "./session.js";
 import SOURCE from "./spare-source.js";
-import type { Order } from "./spare-thread.js";
+import type { Order, PutNews } from "./spare-thread.js";
 import { after, ignore, onAbort } from "./waiting.js";
 
 /** How long the thread outlives the last session, for a program that creates one client after another. */
@@ -17,7 +17,7 @@ let thread: threads.Worker | undefined;
 let [sessions, cancelStop] = [0, ignore];
 
 /** The thread starts and reads its orders without the event loop, so the caller can block as soon as this returns. */
-export function enlistSpare({ proxies, handle, lease, lost }: Session): void {
+export function enlistSpare({ proxies, handle, lease, lost, puts }: Session): void {
   const { endpoints, token, authorities, log } = proxies.settings;
   sessions++;
   cancelStop();
@@ -25,11 +25,15 @@ export function enlistSpare({ proxies, handle, lease, lost }: Session): void {
   try {
     const defaultCas = !authorities && endpoints.some(({ tls }) => tls) ? getCACertificates() : undefined;
     const access = { endpoints, pin: proxies.cluster.wanted, token: token?.copy, authorities: authorities?.copy };
-    const order: Order = { ...access, defaultCas, handle: handle!, ttlMs: lease.ttlMs, times: lease.times };
+    const order: Order = { ...access, defaultCas, handle: handle!, puts, ttlMs: lease.ttlMs, times: lease.times };
     (thread ??= start(log)).postMessage(order);
   } catch (error) {
     warn(log, error);
   }
+}
+
+export function tellSpare(news: PutNews): void {
+  thread?.postMessage(news);
 }
 
 function start(log: Log): threads.Worker {

@@ -73,7 +73,7 @@ describe("a program", { concurrency: true }, () => {
         const work = async () => client.lock("k", { advisory: true }, (lock) => lock.ended());
         await client.register("r", "", {}, work).catch(() => {}); ${ending}`;
       await program(source, { PALISADE_URL: proxy.url });
-      assert.deepEqual([proxy.bodies("release")[0].ticket, proxy.bodies("keys/delete")[0].key], [3, "r"]);
+      assert.deepEqual([proxy.bodies("release")[0].ticket, proxy.bodies("keys/delete")[0].key], [2, "r"]);
     }
   });
 

@@ -82,14 +82,14 @@ describe("lockAll", () => {
 
   test("begins again if it loses an earlier key while it waits for a later one", async (t) => {
     const routes = {
-      "locks/acquire": (body) => (body.ticket === 5 ? queued(body) : granted(body)),
+      "locks/acquire": (body) => (body.ticket === 3 ? queued(body) : granted(body)),
       "sessions/renew": () => ({ lost_tickets: proxy.bodies("wait").length > 0 ? [1] : [] }),
       wait: () => undefined,
     };
     const { client, proxy } = await mocked(t, routes, { ttlMs: 3000 });
     const all = await client.lockAll(["a", "b", "c"], ADVISORY);
     assert.deepEqual([all.valid, proxy.bodies("locks/acquire").map(({ key }) => key).join("")], [true, "abcabc"]);
-    assert.deepEqual([...new Set(proxy.bodies("release").map(({ ticket }) => ticket))].sort(), [1, 3, 5]);
+    assert.deepEqual([...new Set(proxy.bodies("release").map(({ ticket }) => ticket))].sort(), [1, 2, 3]);
   });
 
   test("is lost with any lock, and keeps the others until it is released", async (t) => {
@@ -101,7 +101,7 @@ describe("lockAll", () => {
     assert.throws(() => all.fences, { name: "LostError" });
     assert.deepEqual([all.valid, all.locks.get("b").valid], [false, true]);
     await assert.rejects(all.release(), { name: "LostError" });
-    assert.ok(proxy.bodies("release").some(({ ticket }) => ticket === 3));
+    assert.ok(proxy.bodies("release").some(({ ticket }) => ticket === 2));
   });
 });
 
@@ -139,7 +139,7 @@ describe("the longest hold", () => {
     const lock = await client.lock("k", { ...ADVISORY, maxHoldMs: 500 }, (lock) => lock);
     await (await client.lock("later", { ...ADVISORY, maxHoldMs: 500 })).ended();
     await proxy.until("release", 2);
-    assert.deepEqual([lock.signal.aborted, proxy.bodies("release").map(({ ticket }) => ticket)], [false, [1, 3]]);
+    assert.deepEqual([lock.signal.aborted, proxy.bodies("release").map(({ ticket }) => ticket)], [false, [1, 2]]);
   });
 });
 

@@ -206,8 +206,7 @@ describe("a write", { concurrency: true }, () => {
     const kinds = [(client) => client.set.bind(client, "k"), (_, registration) => registration.set.bind(registration)];
     for (const [first, second] of kinds.flatMap((first) => kinds.map((second) => [first, second]))) {
       const [stop, arrived, released] = [new AbortController(), gate(), gate()];
-      let writes = 0;
-      const route = (answer) => () => (++writes === 2 ? arrived.open() : answer);
+      const route = (answer) => ({ ticket }) => (ticket === 2 ? arrived.open() : answer);
       const proxy = await mock(t, { "keys/write": route(written()), "keys/put": route({}), release: () => released });
       const client = clientOf(t, proxy.url);
       const registration = await client.register("k", "0");
@@ -218,7 +217,7 @@ describe("a write", { concurrency: true }, () => {
       await assert.rejects(abandoned, mayHaveBeenApplied);
       await proxy.until("release", 1);
       await client.get("k");
-      assert.equal(writes, 2);
+      assert.ok(proxy.seen.every(({ body }) => body.ticket !== 3));
       released.open({ outcome: "cancelled" });
       await later;
     }

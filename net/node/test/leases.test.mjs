@@ -35,7 +35,7 @@ test("a lapsed session keeps only open and quarantined locks", SUSPENDS, async (
   await proxy.until("release", 1);
   await assert.rejects(outer.release());
   await proxy.until("release", 2);
-  assert.deepEqual(proxy.bodies("release").map(({ ticket }) => ticket), [5, 1]);
+  assert.deepEqual(proxy.bodies("release").map(({ ticket }) => ticket), [3, 1]);
 });
 
 test("a release outlasts the lease", SUSPENDS, async (t) => {

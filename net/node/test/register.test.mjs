@@ -182,7 +182,7 @@ describe("a registration", { concurrency: true }, () => {
 
   test("has a number of its own, and replaces only until a put has succeeded", async (t) => {
     const { state, client, puts } = await scene(t);
-    state.put = { ...refusal("ticket_finished"), ticket: 2, outcome: "refused" };
+    state.put = { ...refusal("ticket_finished"), ticket: 1, outcome: "refused" };
     await (await client.register("k", "1")).set("2");
     await client.register("other", "");
     assert.deepEqual(puts().map(({ replace }) => replace), [true, true, undefined, true]);
@@ -235,18 +235,18 @@ describe("a registration", { concurrency: true }, () => {
     const [{ state, client, proxy, puts }, answer] = [await scene(t), gate()];
     state.put = () => answer;
     const registering = client.register("k", "v");
-    state.renewal = { lost_tickets: [2] };
+    state.renewal = { lost_tickets: [1] };
     await proxy.until("release", 1);
     answer.open({});
     await registering;
     await until(() => puts().length >= 2);
-    assert.deepEqual([proxy.bodies("release")[0].ticket, puts()[1].replace], [2, undefined]);
+    assert.deepEqual([proxy.bodies("release")[0].ticket, puts()[1].replace], [1, undefined]);
   });
 
   test("only releases a lost ticket that is no longer current", async (t) => {
     const { state, client, proxy, puts, logger } = await scene(t);
     await (await client.register("k", "1")).set("2");
-    state.renewal = { lost_tickets: [2] };
+    state.renewal = { lost_tickets: [1] };
     await proxy.until("release", 1);
     await client.get("k");
     assert.deepEqual([puts().length, warningsOf(logger, '"k"')], [2, []]);
@@ -256,7 +256,7 @@ describe("a registration", { concurrency: true }, () => {
     for (const code of ["owned_by_other", "limit_reached", "class_mismatch"]) {
       const { state, client, proxy, puts, logger } = await scene(t);
       await client.register("k", "v");
-      [state.renewal, state.put] = [{ lost_tickets: [2] }, () => refusal(code)];
+      [state.renewal, state.put] = [{ lost_tickets: [1] }, () => refusal(code)];
       await until(() => puts().length >= 4);
       assert.ok(proxy.bodies("sessions/renew").length >= 2);
       assert.equal(warningsOf(logger, '"k"').length, 1);
@@ -266,7 +266,7 @@ describe("a registration", { concurrency: true }, () => {
   test("sends one put at a time, also beside an update", async (t) => {
     const [{ state, client, proxy, puts }, answer] = [await scene(t), gate()];
     const registration = await client.register("k", "1");
-    [state.renewal, state.put] = [{ lost_tickets: [2] }, () => answer];
+    [state.renewal, state.put] = [{ lost_tickets: [1] }, () => answer];
     await proxy.until("keys/put", 2);
     const updated = registration.set("2");
     await client.get("k");

@@ -248,7 +248,7 @@ describe("a member", { concurrency: true }, () => {
       fail(pool);
       await assert.rejects(done, error);
       assert.deepEqual([hasEnded, joins().length], [true, 1]);
-      if (error.code) assert.ok(released().includes(1) && released().includes(3));
+      if (error.code) assert.ok(released().includes(1) && released().includes(2));
     }
   });
 
@@ -265,7 +265,7 @@ describe("a member", { concurrency: true }, () => {
       assert.deepEqual([released(), proxy.bodies("sessions/close"), other.valid], [[1], [], true]);
       end.open();
       await (how === "close" ? done : assert.rejects(done, isEnough));
-      assert.deepEqual(released().sort(), [1, 3, 5]);
+      assert.deepEqual(released().sort(), [1, 2, 3]);
       await Promise.all([other.release(), closed]);
     });
   }

@@ -107,10 +107,12 @@ describe("a blocked program", { concurrency: 6 }, () => {
 
   test("keeps a job although its registrations are displaced, but not a leadership that was taken", async (t) => {
     const source = `const client = clientOf(), registration = await client.register("r", "1");
-      await client.elect("e"); await registration.set("2"); await client.set("x", ""); await client.register("s", "");
+      await client.elect("e"); await registration.set("2"); await client.lock("first", { advisory: true }, () => {});
+      await client.register("s", "");
       await client.once("k", { slot: "s" }, (run) => (console.log(block(run, 2)), process.exit()));`;
     const losing = async (path) => {
-      const renew = () => ({ lost_tickets: proxy.bodies(path).map(({ ticket }) => ticket) });
+      const latest = () => new Map(proxy.bodies(path).map(({ key, ticket }) => [key, ticket]));
+      const renew = () => ({ lost_tickets: [...latest().values()] });
       const proxy = await mock(t, { ...ROUTES, "sessions/renew": renew });
       return program(START + source, { PALISADE_URL: proxy.url });
     };
@@ -119,7 +121,7 @@ describe("a blocked program", { concurrency: 6 }, () => {
 
   test("hears of a forced release when it wakes, and then keeps its other lock again", async (t) => {
     const FLAG = join(folder(t), "flag");
-    let lost_tickets = [3];
+    let lost_tickets = [2];
     const routes = {
       "sessions/renew": () => (writeFileSync(FLAG, ""), { lost_tickets }),
       release: () => ((lost_tickets = []), { outcome: "forced" }),

@@ -42,7 +42,7 @@ test("all queued claims share a wait, which brings their grants and outlasts a c
   );
   stop.abort();
   await assert.rejects(locks[0], { name: "AbortError" });
-  proxy.answer({ granted: [granted({ ticket: 1, key: "k0#0" }), granted({ ticket: 15, key: "k7#2" })] });
+  proxy.answer({ granted: [granted({ ticket: 1, key: "k0#0" }), granted({ ticket: 8, key: "k7#2" })] });
   assert.equal((await locks[7]).place, 2);
   await proxy.untilNamed(48);
   assert.deepEqual([proxy.claims().length, proxy.bodies("release").map(({ ticket }) => ticket)], [50, [1]]);
@@ -125,9 +125,9 @@ test("callers of a key get their claims in order, past those that have left", as
   await proxy.untilNamed(2);
   stop.abort();
   for (const [index, n] of [0, 1, 3, 4].entries()) {
-    proxy.answer({ granted: [granted({ ticket: 2 * index + 1, key: "k" })] });
+    proxy.answer({ granted: [granted({ ticket: index + 1, key: "k" })] });
     await (await locks[n]).release();
-    await proxy.untilNamed(2, 2 * index + 5);
+    await proxy.untilNamed(2, index + 3);
   }
   const claims = proxy.claims().sort((a, b) => a.ticket - b.ticket);
   assert.equal(claims.map(({ resource }) => resource).join(""), "013467");
@@ -172,9 +172,9 @@ test("a reader and a writer of one key are not sent together", async (t) => {
   const [proxy, client] = await queueing(t);
   const locks = unawaited(times(3, (n) => client.lock("k", { ...ADVISORY, shared: n !== 1 })));
   for (const [index, lock] of locks.entries()) {
-    await proxy.untilNamed(1, 2 * index + 1);
+    await proxy.untilNamed(1, index + 1);
     assert.equal(proxy.claims().length, index + 1);
-    proxy.answer({ granted: [granted({ ticket: 2 * index + 1, key: "k" })] });
+    proxy.answer({ granted: [granted({ ticket: index + 1, key: "k" })] });
     await lock;
   }
 });

@@ -1,12 +1,16 @@
 //! Many callers in one client.
 
+use std::collections::BTreeSet;
+
 use serde_json::json;
 
 use super::row::Row;
+use crate::clients::scene::HOUR;
 use crate::support::shell::has;
 use crate::support::until;
 
 rows!(a_grant_reaches_the_last_of_more_than_a_thousand_waiters, a_call_past_the_cap_fails_immediately);
+rows!(http; tickets_leave_no_gaps);
 
 fn a_grant_reaches_the_last_of_more_than_a_thousand_waiters(row: &Row) {
     let (client, [writer, holder], [read, last]) =
@@ -21,6 +25,20 @@ fn a_grant_reaches_the_last_of_more_than_a_thousand_waiters(row: &Row) {
     waiter.done();
     writer.close();
     readers.into_iter().for_each(|reader| drop(reader.done()));
+}
+
+/// The cluster keeps finished tickets as a limited number of ranges, so gaps would end a busy session.
+fn tickets_leave_no_gaps(row: &Row) {
+    let ((meddler, client), key) = (row.meddled(HOUR), row.key("k"));
+    for _ in 0..2 {
+        client.lock(&key).release();
+    }
+    for _ in 0..2 {
+        client.ask("put", json!({ "key": key, "value": "v" })).done().release();
+    }
+    let calls = meddler.exchanges().into_iter().flat_map(|seen| seen.request.calls());
+    let tickets = BTreeSet::from_iter(calls.filter_map(|call| call.body["ticket"].as_u64()));
+    assert!(tickets.len() >= 4 && tickets.last() == Some(&(tickets.len() as u64)), "{tickets:?}");
 }
 
 /// The cap is the cluster's, so a library must not assume its value.

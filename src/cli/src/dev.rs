@@ -170,21 +170,18 @@ async fn announce(
     let ready = async {
         // Nobody may be there to read it, or may be late: the nodes run all the same.
         let _ = output::print_aside(format!("ready: {}", layout.endpoints().join(","))).await;
-        // Whoever sets only the URL has no default for the endpoints.
-        let endpoints = layout.endpoints().join(",");
-        stdio::say(format_args!("palisade dev: for clients: export PALISADE_ENDPOINTS={endpoints}"));
         if let Some(dir) = client {
             stdio::say(format_args!(
                 "palisade dev: clients need a certificate: export {}",
                 credentials::assignment(dir)
             ));
         }
+        // In one line, because whoever sets only one of the two addresses has no default for the other.
+        let mut variables = format!("PALISADE_ENDPOINTS={}", layout.endpoints().join(","));
         if !http.is_empty() {
-            stdio::say(format_args!(
-                "palisade dev: for HTTP clients: export {}",
-                http::assignments(http, client)
-            ));
+            variables = format!("{variables} {}", http::assignments(http, client));
         }
+        stdio::say(format_args!("palisade dev: for clients: export {variables}"));
         let scheme = if client.is_some() { "https" } else { "http" };
         stdio::say(format_args!("palisade dev: web UI: {scheme}://{}/", layout.first_admin_address()));
         stdio::say(format_args!(

@@ -48,7 +48,7 @@ fn by_curl(options: &[&str], curl: &str) -> Vec<String> {
     let mut dev = Process::start(&mut command);
     dev.line();
     let exports = until("the variables", || {
-        Some(dev.stderr().split_once("for HTTP clients: ")?.1.split_once('\n')?.0.to_owned())
+        Some(dev.stderr().split_once("for clients: ")?.1.split_once('\n')?.0.to_owned())
     });
     let script = format!(
         r#"{exports}; for url in $(echo "$PALISADE_URL" | tr , ' '); do

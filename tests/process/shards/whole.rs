@@ -101,7 +101,7 @@ fn every_write_finds_its_grant(me: &Naive) {
         me.twice("/v1/elections/proclaim", json!({"ticket": t(6), "holds": t(5), "value": "two"}));
         includes(&me.read("/v1/elections/leader", election), json!({"leader": {"value": "two"}}));
 
-        me.twice("/v1/jobs/once", json!({"ticket": t(7), "key": job, "slot": "today"}));
+        me.twice("/v1/jobs/once", json!({"ticket": t(7), "key": job, "slot": "2027-01-10"}));
         includes(&me.read("/v1/jobs/runs", job), json!({"items": [{"state": "running"}]}));
         me.twice("/v1/jobs/finish", json!({"ticket": t(8), "holds": t(7), "status": 0}));
         includes(&me.read("/v1/jobs/runs", job), json!({"items": [{"state": "done"}]}));
@@ -148,7 +148,7 @@ fn a_reused_ticket_changes_nothing(me: &Naive) {
     me.proxies[0].holder(&awaited);
     let grant = me.twice(ACQUIRE, lock(1, &held));
     assert_eq!(me.once(ACQUIRE, wait(2, &awaited, 1)).status, 202);
-    me.twice("/v1/jobs/once", json!({"ticket": 3, "key": job, "slot": "today"}));
+    me.twice("/v1/jobs/once", json!({"ticket": 3, "key": job, "slot": "2027-01-10"}));
     for other in &others {
         for ticket in 1..=3 {
             assert_eq!(me.once(ACQUIRE, lock(ticket, other)).is(409, "ticket_mismatch")["ticket"], ticket);
@@ -169,19 +169,19 @@ fn a_reused_ticket_changes_nothing(me: &Naive) {
 fn a_finished_ticket_succeeds_only_for_its_own_request(me: &Naive) {
     let ([held, _, job, _], values) = (keys("finished"), keys("written"));
     me.twice(ACQUIRE, lock(1, &held));
-    me.twice("/v1/jobs/once", json!({"ticket": 2, "key": job, "slot": "today"}));
+    me.twice("/v1/jobs/once", json!({"ticket": 2, "key": job, "slot": "2027-01-10"}));
     let mut requests = vec![
         (NOTE, json!({"holds": 1, "value": "one"})),
         (NOTE, json!({"holds": 1, "value": "two"})),
         (NOTE, json!({"holds": 2, "value": "one"})),
         ("/v1/jobs/finish", json!({"holds": 2, "status": 0})),
-        ("/v1/jobs/once", json!({"key": job, "slot": "today"})),
+        ("/v1/jobs/once", json!({"key": job, "slot": "2027-01-10"})),
         ("/v1/keys/put", json!({"key": values[0], "value": "one"})),
         ("/v1/keys/put", json!({"key": values[1], "value": "one"})),
         ("/v1/keys/delete", json!({"key": values[1]})),
     ];
     let successes = requests.len();
-    requests.push(("/v1/jobs/once", json!({"key": job, "slot": "tomorrow"})));
+    requests.push(("/v1/jobs/once", json!({"key": job, "slot": "2027-01-11"})));
     requests.push((ACQUIRE, json!({"key": values[3], "advisory": true})));
     let ask = |(path, body): &(&str, Value), ticket: usize| {
         let mut body = body.clone();

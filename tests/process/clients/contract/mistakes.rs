@@ -5,7 +5,7 @@ use serde_json::json;
 use super::row::Row;
 use crate::support::shell::has;
 
-rows!(a_slot_that_was_meant_to_change_is_refused);
+rows!(http; a_slot_that_was_meant_to_change_is_refused);
 
 fn a_slot_that_was_meant_to_change_is_refused(row: &Row) {
     let (client, key) = (row.client(), row.key("job"));

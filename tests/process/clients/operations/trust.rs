@@ -8,7 +8,7 @@ use crate::clients::language::Language;
 use crate::clients::scene::HOUR;
 use crate::support::requirements::works;
 use crate::support::shell::has;
-use crate::support::{Process, one_cluster, palisade, program};
+use crate::support::{Process, one_cluster, palisade, program, until};
 
 for_each_client!(one_table_decides_which_servers_are_trusted = one_table_decides_which_servers_are_trusted);
 
@@ -72,8 +72,14 @@ fn one_table_decides_which_servers_are_trusted(language: Language) {
         };
         let clients = Vec::from_iter(rows.iter().map(start));
         let reads = Vec::from_iter(clients.iter().map(|client| client.ask("get", json!({ "key": "k" }))));
-        for (row, read) in rows.iter().zip(reads) {
-            let error = read.end().err();
+        for ((row, client), read) in rows.iter().zip(&clients).zip(reads) {
+            // Many clients start at once. One that has not finished its handshake has not judged the certificate.
+            let mut first = Some(read);
+            let error = until("a handshake", || {
+                let read = first.take().unwrap_or_else(|| client.ask("get", json!({ "key": "k" })));
+                let error = read.end().err();
+                error.as_ref().is_none_or(|(_, text)| !text.contains("no response in time")).then_some(error)
+            });
             assert_eq!(error.is_none(), row.3, "{row:?}: {error:?}");
             if let Some((_, message)) = error {
                 has(&message.to_lowercase(), "certificate");
